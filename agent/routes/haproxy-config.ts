@@ -1,8 +1,10 @@
 /** HAProxy's configuration. Pure. In: backends, certificates and the host's settings. Out: the text of its files. */
 
+import { authLimits } from '../../proto/routes/auth.ts';
 import type { Route } from '../../proto/routes/route.ts';
 import { needsCertificate } from '../../proto/routes/settings.ts';
 import { digestOf } from './digest.ts';
+import { authScript, authSections } from './haproxy-auth.ts';
 import { files, type HostSettings, type LiveMaps, liveMaps } from './haproxy-files.ts';
 import {
   challengePath,
@@ -120,7 +122,7 @@ export function certificateLine(folder: string, { name, hosts }: CertificateEntr
 /** Returns a fingerprint of all settings that need a reload. A running HAProxy reports the fingerprint as its description. */
 export function fingerprintOf(plan: ProxyPlan, host: HostSettings): string {
   const routes = plan.backends.flatMap((backend) => routeSection(backend, plan.passwords, host.folder));
-  return digestOf([host.programStamp, waitScript, ...fixedSections(plan, host, ''), ...routes].join());
+  return digestOf([host.programStamp, scriptOf(plan), ...fixedSections(plan, host, ''), ...routes].join());
 }
 
 /** The contents of all files, by path. */
@@ -136,18 +138,19 @@ export function configFiles(plan: ProxyPlan, host: HostSettings): Map<string, st
       ([server, weight]) => `  server ${serverSettings(server, weight, backend.definition)}`,
     ),
   ]);
+  const ofRoutes = backends.filter(({ isAuthService }) => !isAuthService);
   // Both the key and the looked-up value end with a slash, so that only whole path segments match. A host's other paths must not reach a wildcard.
   const entries = new Map([
-    ...backends.map(({ definition }) => [`${definition.host}/`, 'unknown'] as const),
-    ...backends.map(({ name, route }) => [`${route}/`, name] as const),
+    ...ofRoutes.map(({ definition }) => [`${definition.host}/`, 'unknown'] as const),
+    ...ofRoutes.map(({ name, route }) => [`${route}/`, name] as const),
   ]);
   const routes = [...entries].sort(([a], [b]) => b.length - a.length).map((entry) => entry.join(' '));
   const pages = new Set(backends.flatMap(({ errorPage }) => errorPage ?? []));
   return new Map([
     file(files.config, [...fixedSections(plan, host, fingerprintOf(plan, host)), ...backendSections]),
     file(files.routes, routes),
-    file(files.guards, guardEntries(backends)),
-    file(files.waitScript, [waitScript]),
+    file(files.guards, guardEntries(ofRoutes)),
+    file(files.script, [scriptOf(plan)]),
     file(files.ending, []),
     file(files.memoryLimits, mapLines(memoryLimits(host, noLoad))),
     file(
@@ -173,19 +176,29 @@ export function backendAtError(config: string, errors: string): string | undefin
     ?.split(' ')[1];
 }
 
+function hasAuth({ backends }: ProxyPlan): boolean {
+  return backends.some(({ isAuthService }) => isAuthService);
+}
+
+function scriptOf(plan: ProxyPlan): string {
+  return hasAuth(plan) ? `${waitScript}\n\n${authScript}` : waitScript;
+}
+
 function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string): string[] {
   return [
-    globalSection(host, fingerprint),
+    globalSection(plan, host, fingerprint),
     ...ringSections,
     frontendSection(host, plan.backends),
     ...userLists(plan.passwords),
+    ...(hasAuth(plan) ? [authSections(host)] : []),
     backendDefaults(host),
     ...rateTables(plan.backends, host),
   ];
 }
 
-function globalSection(host: HostSettings, fingerprint: string): string {
+function globalSection(plan: ProxyPlan, host: HostSettings, fingerprint: string): string {
   const { folder, user, threads, hasLua } = host;
+  const authBytes = hasAuth(plan) ? authLimits.headerBytes : 0;
   return `# Written by shoald, which overwrites any change.
 global
   description ${fingerprint}
@@ -200,12 +213,12 @@ ${memorySettings(host)}
   ssl-load-extra-files none
   ssl-default-bind-options ssl-min-ver TLSv1.2
   # Room for 64 KiB in 500 header fields, with HAProxy's own data about them and the fields that it adds.
-  tune.bufsize 81920
-  tune.maxrewrite 4096
+  tune.bufsize ${81_920 + authBytes}
+  tune.maxrewrite ${4_096 + authBytes}
   tune.http.maxhdr 520
   # For normalize-uri.
   expose-experimental-directives
-${hasLua ? `  lua-load ${folder}/${files.waitScript}\n` : ''}`;
+${hasLua ? `  lua-load-per-thread ${folder}/${files.script}\n` : ''}`;
 }
 
 /** The redirect is a backend rule, so that it is counted in its route's statistics. */

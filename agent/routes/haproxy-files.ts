@@ -13,7 +13,7 @@ export const files = {
   routes: 'routes.map',
   /** The routes of the hosts that have both a restricted route and another route, in lower case. */
   guards: 'guards.map',
-  waitScript: 'wait.lua',
+  script: 'routes.lua',
   /** This map gets an entry when HAProxy is shutting down, as opposed to reloading. */
   ending: 'ending.map',
   memoryLimits: 'memory.map',

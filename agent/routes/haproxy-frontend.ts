@@ -143,7 +143,7 @@ function guardRules({ folder }: HostSettings): string {
   http-request del-header '^x[-_](original|rewrite)[-_]ur[il]$' -m reg if is_guarded`;
 }
 
-function waitingRules({ folder }: HostSettings): string {
+export function waitingRules({ folder }: HostSettings): string {
   return `  http-request set-var(txn.wait) var(txn.backend),map_str_int(${folder}/waits.map) if { var(txn.backend),nbsrv eq 0 } !${needsHttps}
   http-request track-sc1 var(txn.backend) table waiting if { var(txn.wait) -m found }
   http-request lua.wait if { sc1_conn_cur le ${mostWaiting} }

@@ -1,6 +1,8 @@
 /** The rules of single routes. Pure. In: backends and lists of passwords. Out: each route's section of HAProxy's configuration, without its servers. */
+
 import { type Rate, ratePeriodSeconds } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
+import { cookieRules, forgedUserRule, questionRules } from './haproxy-auth.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
 import { lacksCertificate, plainText } from './haproxy-frontend.ts';
 import { pageSettings } from './haproxy-pages.ts';
@@ -56,23 +58,28 @@ export function userLists(passwords: Passwords): string[] {
 }
 
 export function routeSection(backend: Backend, passwords: Passwords, folder: string): string[] {
+  if (backend.isAuthService) return [`backend ${backend.name} from questions`];
   const rules = backend.refusal ? unavailable('route') : routeRules(backend, passwords, folder);
   return [`backend ${backend.name} from tasks # ${backend.route}`, ...rules.map((rule) => `  ${rule}`)];
 }
 
 function routeRules(backend: Backend, passwords: Passwords, folder: string): string[] {
-  const { name, definition, passwordsId, realm, allowId, errorPage } = backend;
+  const { name, definition, passwordsId, realm, allowId, errorPage, question, trustsUserHeaders } = backend;
   const { path, redirect, protocol, stripsPrefix, isSticky, rate } = definition;
   return [
     ...(allowId ? addressRules(allowFile(folder, allowId)) : []),
     // A redirect without a password has nothing to keep secret.
-    ...(redirect && passwordsId === undefined ? [] : unavailable('certificate', `if ${lacksCertificate}`)),
+    ...(redirect && passwordsId === undefined && !question
+      ? []
+      : unavailable('certificate', `if ${lacksCertificate}`)),
     ...(passwordsId === undefined
       ? []
       : passwordsId in passwords
         ? passwordRules(digestOf(passwordsId), realm, rate)
         : unavailable('password')),
     ...(rate ? rateRules(name, rate) : []),
+    ...(trustsUserHeaders ? [forgedUserRule] : []),
+    ...(question ? questionRules(question) : []),
     ...(stripsPrefix ? [slashRule(path), ...prefixRules(path)] : []),
     ...(protocol ? [grpcErrorRules.mark] : []),
     ...(redirect ? redirectRules(path, redirect) : []),
@@ -84,6 +91,7 @@ function routeRules(backend: Backend, passwords: Passwords, folder: string): str
         ]
       : []),
     ...responseRules(backend),
+    ...(question ? cookieRules : []),
     ...(errorPage ? pageSettings(folder, errorPage) : []),
   ];
 }
@@ -188,7 +196,8 @@ function prefixRules(prefix: string): string[] {
 /** Returns the lines of the map for guardRules: the backend of each restricted route, and `open` for the host's other paths. The first match wins. */
 export function guardEntries(backends: readonly Backend[]): string[] {
   return [...Map.groupBy(backends, ({ definition }) => definition.host)].flatMap(([host, all]) => {
-    if (all.length === 1 || !all.some(isProtected)) return [];
+    // An authentication service may have rules for paths, so even a host's only route refuses `..`.
+    if ((all.length === 1 && !all[0]!.question) || !all.some(isProtected)) return [];
     const entries = new Map([[`${host}/`, 'open']]);
     for (const backend of all) {
       const key = `${backend.route.toLowerCase()}/`;

@@ -4,6 +4,7 @@
  */
 
 import type { RouteRequest } from '../../proto/api/routes.ts';
+import { authTimeoutSeconds } from '../../proto/routes/auth.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { routeLookUp } from './route-look-up.ts';
 
@@ -33,6 +34,7 @@ function formatOf(cause: string): string {
     clientText('var(txn.method)', 20),
     clientText('var(txn.logged_host)', 255),
     clientText("var(txn.path),field(1,'?#;')", 256),
+    clientText('var(txn.user)', 64),
   ].join('\\t');
 }
 
@@ -96,7 +98,7 @@ export function parseLine(line: string): LoggedRequest[] {
   const fields = line.split('\t');
   const [time, number, status, ms, connectMs, state = '', backend = '', name = '', cause = ''] = fields;
   if (backend === 'successor' && connectMs !== '-1' && state !== 'SH') return [];
-  const [ServiceID = '', peer = '', client, Method = '', host = '', path = ''] = fields
+  const [ServiceID = '', peer = '', client, Method = '', host = '', path = '', User] = fields
     .slice(9)
     .map(printable);
   const Status = Math.max(0, Number(status) || 0);
@@ -114,6 +116,7 @@ export function parseLine(line: string): LoggedRequest[] {
     ServiceID,
     server,
     Reason: causeOf(cause, Status) ?? reasonOf(state, Status, backend, server),
+    ...(User && { User }),
   };
   return [request];
 }
@@ -134,6 +137,14 @@ const ruleReasons = new Map([
   ['password', 'the password is missing or wrong'],
   ['attempts', 'the client sent too many wrong passwords'],
   ['rate', 'the client sent more requests than the rate of the route allows'],
+  ['auth', 'the request ended before the authentication service had answered'],
+  ['auth-refused', 'the authentication service refused the request'],
+  ['auth-down', 'the authentication service is missing, or has no task that accepts connections'],
+  ['auth-slow', `the authentication service did not answer in ${authTimeoutSeconds} s`],
+  [
+    'auth-invalid',
+    'the answer of the authentication service broke off, is not HTTP, or has too large headers',
+  ],
   ['certificate', 'the host name has no certificate yet, and is not served over plain HTTP'],
   ['memory', "the node's visitors use all the memory that HAProxy may use"],
   ['route', "this node can't load the route"],

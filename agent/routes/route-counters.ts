@@ -39,9 +39,9 @@ export function addCounters(earlier: Counters, now: Counters): Counters {
 }
 
 export function figuresOf(backends: readonly Backend[], counters: Counters): RouteFigures[] {
-  return backends.flatMap(({ name, route, service }) => {
+  return backends.flatMap(({ name, route, service, isAuthService }) => {
     const values = counters[name];
-    if (values === undefined) return [];
+    if (values === undefined || isAuthService) return [];
     let count = 0;
     const buckets = [...latencyBucketsMs, Infinity].map((upperMs, index) => {
       count += values[responseClasses.length + index] ?? 0;

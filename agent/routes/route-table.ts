@@ -1,6 +1,9 @@
 /** Computes which tasks serve each route. Pure. In: the data plane's desired state. Out: HAProxy's backends and servers. */
+
 import type { RouteCause } from '../../proto/objects/node.ts';
+import { stackLabel } from '../../proto/objects/objects.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
+import { type Auth, authServiceName, isRouteTarget, missingAuthService } from '../../proto/routes/auth.ts';
 import { passwordsId } from '../../proto/routes/passwords.ts';
 import { inheritsOption, protectorsOf } from '../../proto/routes/protection.ts';
 import type { ResponseHeader } from '../../proto/routes/response-headers.ts';
@@ -37,6 +40,15 @@ export function conflictRemedy(update_flags: string) {
   return { remedy: `${shoal} service update ${update_flags}`, update_flags };
 }
 
+/** Where a route asks about its requests. */
+export interface AuthQuestion {
+  /** The name of the authentication service's backend. */
+  readonly backend: string;
+  /** SERVICE:PORT, as the option has it. */
+  readonly host: string;
+  readonly path: string;
+}
+
 export interface Backend {
   /**
    * The backend's name in HAProxy. A route keeps it when it passes to another service. It changes with the options, also inherited ones, so that a task never gets requests
@@ -54,6 +66,12 @@ export interface Backend {
   readonly realm: string;
   /** Identifies the route's own or inherited list of allowed subnets. */
   readonly allowId: string | undefined;
+  /** From the route's own or inherited option `auth`. */
+  readonly question?: AuthQuestion | undefined;
+  /** Whether any route of the service has a question. Its tasks can't tell through which route a header about the user has come. */
+  readonly trustsUserHeaders?: boolean;
+  /** Whether the servers are those of an authentication service. The other fields then describe the first route that asks it. */
+  readonly isAuthService?: boolean;
   readonly headers: readonly ResponseHeader[];
   /** The service's own page. It arrives apart from the routes, so only a plan's backends have it. */
   readonly errorPage?: ErrorPage | undefined;
@@ -66,12 +84,12 @@ export interface Backend {
 }
 
 export interface RouteTable {
-  /** The backends, sorted by route. */
+  /** The backends of routes, sorted by route, and then those of authentication services. */
   readonly backends: readonly Backend[];
   readonly problems: readonly RouteProblem[];
 }
 
-/** A desired state, together with its services that have routes and the route table built from them. */
+/** A desired state, together with its services that have routes or are asked by routes, and the route table built from them. */
 export interface DesiredRoutes {
   readonly desired: DesiredDataPlane;
   readonly services: readonly DesiredService[];
@@ -98,7 +116,8 @@ export function withDesired(before: DesiredRoutes, desired: DesiredDataPlane): D
 }
 
 function routedServices({ services }: DesiredDataPlane): DesiredService[] {
-  return services.filter(({ options }) => options[routeLabel] !== undefined);
+  const targets = services.filter(({ options }) => isRouteTarget(options));
+  return targets.some(({ options }) => routeLabel in options) ? targets : [];
 }
 
 /** A route with its service, and the ids of the lists that the route itself names. */
@@ -133,8 +152,54 @@ export function routeTableOf(desired: DesiredDataPlane): RouteTable {
       }
     }
   }
-  const backends = [...byRoute.values()].map((owned) => backendOf(owned, byRoute, ingress));
-  return { backends: backends.sort((a, b) => (a.route < b.route ? -1 : 1)), problems };
+  const ofRoutes = [...byRoute.values()].map((owned) => backendOf(owned, byRoute, ingress));
+  const trusting = new Set(ofRoutes.flatMap(({ question, serviceId }) => (question ? serviceId : [])));
+  const backends = ofRoutes
+    .map((one) => (trusting.has(one.serviceId) ? { ...one, trustsUserHeaders: true } : one))
+    .sort((a, b) => (a.route < b.route ? -1 : 1));
+  const asked = authTableOf(desired, [...byRoute.values()]);
+  return { backends: [...backends, ...asked.backends], problems: [...problems, ...asked.problems] };
+}
+
+/** The backend's name doesn't depend on the service that is found, so that service can come and go without a reload. */
+function questionOf({ service, port, path }: Auth, stack: string | undefined): AuthQuestion {
+  const host = `${service}:${port}`;
+  return { backend: digestOf(`auth ${stack} ${host}`), host, path };
+}
+
+/** Returns a backend for each authentication service and port that a stack's routes name. */
+function authTableOf(desired: DesiredDataPlane, routes: readonly OwnedRoute[]): RouteTable {
+  const byName = new Map(routedServices(desired).map((service) => [service.name, service]));
+  const labelsOf = (name: string) => {
+    const { options, stack } = byName.get(name) ?? {};
+    return stack ? { ...options, [stackLabel]: stack } : options;
+  };
+  const backends = new Map<string, Backend>();
+  const problems: RouteProblem[] = [];
+  for (const { definition, service } of routes) {
+    const { auth, host, path } = definition;
+    if (!auth) continue;
+    const name = questionOf(auth, service.stack).backend;
+    if (backends.has(name)) continue;
+    const route = routeName(definition);
+    const asked = byName.get(authServiceName(auth, service.stack || undefined, labelsOf) ?? '');
+    if (!asked) problems.push({ ...missingAuthService(route, auth), host, service: service.name });
+    backends.set(name, {
+      name,
+      route,
+      service: service.name,
+      serviceId: service.id,
+      definition: { host, path, port: auth.port },
+      isAuthService: true,
+      passwordsId: undefined,
+      realm: route,
+      allowId: undefined,
+      headers: [],
+      waitMs: asked ? serviceOption(asked.options, 'route.wait') : 0,
+      servers: serversOf(asked?.endpoints ?? [], ingressNetworks(desired), () => auth.port),
+    });
+  }
+  return { backends: [...backends.values()], problems };
 }
 
 function backendOf(
@@ -151,9 +216,12 @@ function backendOf(
   const { passwordsId } = byRoute.get(realm)!;
   const { allowId } = byRoute.get(routeName(protectors.allow ?? definition))!;
   const inheritedAllow = definition.allow ? '' : (allowId ?? '');
+  const asking = byRoute.get(routeName(protectors.auth ?? definition))!;
+  const question = asking.definition.auth && questionOf(asking.definition.auth, asking.service.stack);
+  const asked = question ? question.backend + question.path : '';
   const endpoints = redirect ? [] : service.endpoints;
   return {
-    name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${passwordsId}${inheritedAllow}`),
+    name: digestOf(`${formatRoutes([{ ...definition, port: 0 }])} ${passwordsId}${inheritedAllow}${asked}`),
     route,
     service: service.name,
     serviceId: service.id,
@@ -161,6 +229,7 @@ function backendOf(
     passwordsId,
     realm,
     allowId,
+    question,
     headers,
     waitMs: redirect ? 0 : serviceOption(service.options, 'route.wait'),
     servers: serversOf(endpoints, ingress, (endpoint) => endpoint.routePorts?.[route] ?? port),
@@ -168,8 +237,8 @@ function backendOf(
 }
 
 /** Whether a client would gain something by reaching the route's pages through another route. */
-export function isProtected({ allowId, passwordsId, definition }: Backend): boolean {
-  return allowId !== undefined || passwordsId !== undefined || definition.rate !== undefined;
+export function isProtected({ allowId, passwordsId, question, definition }: Backend): boolean {
+  return [allowId, passwordsId, question, definition.rate].some((option) => option !== undefined);
 }
 
 /** Each service's refused routes are reported once. */

@@ -4,7 +4,7 @@
  */
 import { connect } from 'node:net';
 import { connect as connectTls } from 'node:tls';
-import { formatRoutes, type Route, type RouteProtocol } from '../../proto/routes/route.ts';
+import { formatRoutes, type Route, type RouteProtocol, routeName } from '../../proto/routes/route.ts';
 import { healthPath } from '../../proto/routes/settings.ts';
 import { type Clock, delay, within } from '../../proto/runtime/runtime.ts';
 import { splitHostPort } from '../../proto/syntax/host-port.ts';
@@ -63,7 +63,7 @@ export class TaskProbes {
   /** Routes with the same tasks, port and protocol are reported once. */
   problems(backends: readonly Backend[]): RouteProblem[] {
     const problems = new Map<string, RouteProblem>();
-    for (const { servers, service, definition } of backends) {
+    for (const { servers, service, definition, isAuthService } of backends) {
       const [first] = servers.keys();
       if (first === undefined) continue;
       const { port } = splitHostPort(first);
@@ -72,7 +72,15 @@ export class TaskProbes {
       const update = (route: string) => shoalLine(['service', 'update', '--route-add', route, service]);
       const add = (message: string, remedy: string) =>
         problems.has(message) || problems.set(message, { message, remedy, host, service });
-      if ([...servers.keys()].every((server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals))
+      const isClosed = [...servers.keys()].every(
+        (server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals,
+      );
+      if (isAuthService && (isClosed || other))
+        add(
+          `the service that the option auth of ${routeName(definition)} names doesn't answer plain HTTP on port ${port}`,
+          `let its program listen on 0.0.0.0:${port} without TLS, or correct the port after auth=`,
+        );
+      else if (isClosed)
         add(
           `the tasks of ${service} refuse connections on port ${port}`,
           `let the program listen on 0.0.0.0:${port}, or correct the port: ${update(formatRoutes([definition]).replace(/=\d+/, '=PORT'))}`,

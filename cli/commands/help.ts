@@ -17,7 +17,8 @@ const serviceFlags: Groups = {
   'Health checks and restarts': 'health-* no-healthcheck restart-* drain partition stop-on-isolation',
   Container:
     'entrypoint user group workdir hostname container-label init read-only tty stop-* log-* shm-size ulimit sysctl oom-score-adj isolation',
-  Networking: 'route-certificate route-header route-error-page route-wait endpoint-mode host dns dns-*',
+  Networking:
+    'route-auth-for route-certificate route-header route-error-page route-wait endpoint-mode host dns dns-*',
   'Volumes and backups': 'backup backup-* volume-*',
   Jobs: 'cron cron-* job-timeout max-concurrent',
   Autoscaling: 'autoscale-max autoscale-*',

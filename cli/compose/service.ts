@@ -11,12 +11,9 @@ import type {
   ServiceSpec,
   TaskSpec,
 } from '../../proto/objects/objects.ts';
+import { dependencyConditions, formatDependencies } from '../../proto/options/dependency-syntax.ts';
 import { jobOptionFault } from '../../proto/options/option-conflicts.ts';
-import {
-  dependencyConditions,
-  formatDependencies,
-  optionLabel,
-} from '../../proto/options/service-options.ts';
+import { optionLabel } from '../../proto/options/service-options.ts';
 import { splitWords } from '../../proto/syntax/command-line.ts';
 import { parseDuration } from '../../proto/syntax/duration.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';

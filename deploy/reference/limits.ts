@@ -1,10 +1,12 @@
 /** Generates the reference of limits from the tables that the API checks. */
+
 import { longestMatchMs } from '../../manager/api/http/filters.ts';
 import { maximumDepth } from '../../manager/api/http/json.ts';
 import { maximumBodyBytes } from '../../manager/api/server.ts';
 import { mostPorts, openPorts } from '../../proto/networks/published-ports.ts';
 import { defaultMaxReplicas, highestMaxReplicas } from '../../proto/options/cluster-settings.ts';
 import { boundOf, fieldLimits, type Limit, limits } from '../../proto/options/limits.ts';
+import { authLimits, authTimeoutSeconds, longestAuthPath } from '../../proto/routes/auth.ts';
 import { headerLimits } from '../../proto/routes/response-headers.ts';
 import { mostRateRequests, ratePeriodSeconds } from '../../proto/routes/route.ts';
 import { mostErrorPageBytes, routeLimits } from '../../proto/routes/route-limits.ts';
@@ -36,6 +38,7 @@ const ranges = {
   '`shoal.route.wait`; `shoal.backup.max-pause`': 'up to 10 minutes; up to an hour',
   '`shoal.route.headers`': `${headerLimits.headers} headers, with ${number(headerLimits.characters)} characters in all`,
   'the config of `shoal.route.error-page`': `${mostErrorPageBytes / 1024} KiB`,
+  "a route's `auth`": `a path of ${longestAuthPath} characters; an answer within ${authTimeoutSeconds} s, with ${authLimits.cookies} cookies and ${authLimits.headerBytes / 1024} KiB of cookies and headers about the user; the body of a refusal is cut off after ${authLimits.bodyBytes / 1024} KiB`,
   "a route's `rate`": `1 to ${number(mostRateRequests)} requests in one of the periods ${Object.keys(ratePeriodSeconds).map(code).join(', ')}`,
   'the durations of autoscaling, `shoal.volume.replace-after`, `--restart-grace`': 'up to a day',
   'durations in a spec': 'up to 292 years',

@@ -98,6 +98,7 @@ const routeRequest = z.object({
   ServiceID: z.string(),
   Task: z.string(),
   Reason: z.string(),
+  User: z.string().optional(),
 });
 const routeLog = z.object({
   requests: routeRequest.array(),

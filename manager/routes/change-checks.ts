@@ -8,7 +8,8 @@ import { nodeName } from '../../proto/objects/node.ts';
 import type { Labels, Service, ServiceSpec } from '../../proto/objects/objects.ts';
 import { routeSecretsOf } from '../../proto/options/route-options.ts';
 import { optionLabel, serviceOption } from '../../proto/options/service-options.ts';
-import { hasRoutes, isRestricted, routeName, routesOf } from '../../proto/routes/route.ts';
+import { authForLabel, isRouteTarget } from '../../proto/routes/auth.ts';
+import { isRestricted, routeName, routesOf } from '../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../proto/routes/settings.ts';
 import { isAgentUpgraded } from '../../proto/rpc/upgraded.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
@@ -40,7 +41,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[], limi
     return objects.flatMap((object) => (object ? before.find('service', index, object.Spec.Name) : []));
   });
   const ids = [
-    ...changed.filter(({ Spec }) => hasRoutes(Spec) || publishedRoutePorts(Spec).length > 0),
+    ...changed.filter(({ Spec }) => isRouteTarget(Spec.Labels) || publishedRoutePorts(Spec).length > 0),
     ...dataUsers,
   ].map(({ ID }) => ID);
   const protectedHosts = changes.flatMap((change) => {
@@ -56,7 +57,7 @@ export function checkRouteChanges(before: View, changes: readonly Change[], limi
   checkRouteLimits(before, after, services, limitScope);
   for (const service of services) {
     const present = before.get('service', service.ID);
-    checkNewOptions(after, present, service);
+    checkNewOptions(before, present, service);
     checkPorts(after, present, service);
     if (present) checkSecretsRemain({ before, after }, present, service);
     checkCertificates({ before, after }, present, service);
@@ -87,12 +88,18 @@ function checkNewOptions(view: View, present: Service | undefined, { Spec }: Ser
 
 function newOptionsOf(labels: Labels): Set<string> {
   return new Set([
-    ...routesOf(labels).flatMap(({ isPublic, isCompressed, hasHsts, rate }) =>
-      [isPublic && 'public', isCompressed && 'compress', hasHsts && 'hsts', rate && 'rate'].filter(
-        (option) => typeof option === 'string',
-      ),
+    ...routesOf(labels).flatMap(({ isPublic, isCompressed, hasHsts, rate, auth }) =>
+      [
+        isPublic && 'public',
+        isCompressed && 'compress',
+        hasHsts && 'hsts',
+        rate && 'rate',
+        auth && 'auth',
+      ].filter((option) => typeof option === 'string'),
     ),
-    ...[optionLabel('route.headers'), optionLabel('route.errorPage')].filter((label) => label in labels),
+    ...[optionLabel('route.headers'), optionLabel('route.errorPage'), authForLabel].filter(
+      (label) => label in labels,
+    ),
   ]);
 }
 

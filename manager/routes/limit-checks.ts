@@ -34,6 +34,10 @@ const totals: Record<keyof typeof routeLimits, Total> = {
     }),
   addresses: (_, services) =>
     sum(services, ({ Spec }) => sum(routesOf(Spec.Labels), ({ allow = [] }) => allow.length)),
+  authServices: (_, services) => {
+    const asked = services.flatMap(({ Spec }) => routesOf(Spec.Labels).flatMap(({ auth }) => auth ?? []));
+    return new Set(asked.map(({ service, port }) => `${service}:${port}`)).size;
+  },
   certificates: (view, services) => {
     // Services that name the same secrets share the work of reading them.
     const lists = new Map(

@@ -15,6 +15,7 @@ import { type ClusterNode, isEncrypted, type PortConfig, type Service } from '..
 import { encryptsTraffic } from '../../proto/options/cluster-settings.ts';
 import { serviceOption } from '../../proto/options/service-options.ts';
 import { encryptCommand } from '../../proto/problems/remedies.ts';
+import { authForLabel, isRouteTarget } from '../../proto/routes/auth.ts';
 import { hasRoutes } from '../../proto/routes/route.ts';
 import { andMore } from '../../proto/syntax/wording.ts';
 import type { AddressSupply } from '../model/networks/address-supply.ts';
@@ -78,8 +79,10 @@ export function routingMesh({ view, table, spec }: PlacementRequest): NodeFilter
 
 /** HAProxy reaches a route's tasks over the ingress network of Shoal's agents, so the tasks must be on that network. */
 export function routes({ view, spec }: PlacementRequest): NodeFilter | undefined {
-  if (!hasRoutes(spec)) return undefined;
-  const what = 'the service has routes (label shoal.route)';
+  if (!isRouteTarget(spec.Labels)) return undefined;
+  const what = hasRoutes(spec)
+    ? 'the service has routes (label shoal.route)'
+    : `routes ask the service (label ${authForLabel})`;
   if (ingressNetwork(view) === undefined) return withoutIngressNetwork(what);
   return {
     isStatic: false,

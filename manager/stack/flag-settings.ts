@@ -45,6 +45,7 @@ const routeOptions = [
   'rate',
   'allow',
   'passwords',
+  'auth',
   'isPublic',
 ] as const;
 /** Limits the settings that the files no longer have, because some projects have new host names for each branch. */
@@ -161,7 +162,7 @@ export function withFlagAddresses(
 }
 
 /**
- * Keeps `allow` and `passwords` in an update from one of Docker's clients, which replace the whole label without knowing of the flags. Adding the option
+ * Keeps `allow`, `passwords` and `auth` in an update from one of Docker's clients, which replace the whole label without knowing of the flags. Adding the option
  * `public` ends the protection. Returns the spec, and a warning for each route that has kept something.
  */
 export function withKeptProtection(

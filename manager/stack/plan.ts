@@ -28,6 +28,7 @@ import { plainShoal, shoal } from '../../proto/syntax/recommended-commands.ts';
 import { type Change, newMeta } from '../model/change.ts';
 import { hasUpdateRecovered } from '../model/judge/faults.ts';
 import { describePortConflict, describeSubnetConflict } from '../model/networks/conflicts.ts';
+import { withAuthFor } from '../model/routes/route-auth.ts';
 import { blockedUpdateWarning } from '../model/services/blocked-replacement.ts';
 import {
   type DataKind,
@@ -278,7 +279,7 @@ class Plan {
       existing && isFromFiles && !hasFlagSettings
         ? withFlagSettings(addressed, existing.Spec.Labels, new Set(settings), services)
         : addressed;
-    return withProtectionOf(this.#view, this.#pruned, merged, services);
+    return withAuthFor(withProtectionOf(this.#view, this.#pruned, merged, services), services);
   }
 
   /** Reports dependency cycles, whose services would never start. */

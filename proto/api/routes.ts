@@ -81,6 +81,8 @@ export interface RouteRequest {
   readonly Task: string;
   /** Why the proxy refused or ended the request. */
   readonly Reason: string;
+  /** The name that the route's authentication service has given the client. */
+  readonly User?: string;
 }
 
 export type NodeRouteRequest = Omit<RouteRequest, 'Node'>;

@@ -4,7 +4,7 @@
  */
 
 import type { EndpointSpec, PortConfig, Service, ServiceSpec } from '../objects/objects.ts';
-import { hasRoutes } from '../routes/route.ts';
+import { isRouteTarget } from '../routes/auth.ts';
 
 /** The range from which a port is assigned when a service specifies no published port number, as in Docker. */
 export const openPorts = { first: 30_000, last: 32_767 };
@@ -54,7 +54,7 @@ export function hasIngressPorts(spec: Pick<ServiceSpec, 'EndpointSpec'>): boolea
 
 /** Whether a service's tasks join the ingress network. */
 export function needsIngress(spec: Pick<ServiceSpec, 'EndpointSpec' | 'Labels'>): boolean {
-  return hasIngressPorts(spec) || hasRoutes(spec);
+  return hasIngressPorts(spec) || isRouteTarget(spec.Labels);
 }
 
 /** Returns a key made of a published port's protocol and number. Only one service may publish each key in ingress mode. */

@@ -10,26 +10,13 @@ import { type Labels, stackLabel } from '../objects/objects.ts';
 import { routeOptionForms } from '../routes/route.ts';
 import { ShoalError } from '../runtime/errors.ts';
 import { defaultRetentionText } from './backup-options.ts';
+import { type Dependency, parseDependencies } from './dependency-syntax.ts';
 import { dockerSocketTargets } from './docker-socket.ts';
 import * as values from './option-values.ts';
 import { ipcModes } from './privileges.ts';
 
 /** The prefix of Shoal's own labels. */
 export const optionPrefix = 'shoal.';
-
-export const dependencyConditions = [
-  'service_started',
-  'service_healthy',
-  'service_completed_successfully',
-] as const;
-export type DependencyCondition = (typeof dependencyConditions)[number];
-
-/** A dependency: a service that must meet a condition before the dependent service's tasks may start. */
-export interface Dependency {
-  /** The service's name as the user wrote it: either a name within the same stack, or a full service name. */
-  readonly service: string;
-  readonly condition: DependencyCondition;
-}
 
 interface Option<T> {
   /** The placeholder for the value in the help, such as `<duration>`. */
@@ -121,6 +108,11 @@ const table = {
     '<config>',
     values.parseConfigName,
     'config with the HTML page that the routes show while the service is stopped or doesn’t answer',
+  ),
+  'route.authFor': optional(
+    '<scope>',
+    values.oneOf('stack', 'cluster'),
+    'whose routes may ask this service with the option auth: those of its stack (stack), or all (cluster)',
   ),
   dependsOn: list(
     '<list>',
@@ -464,33 +456,6 @@ function unknownOption(label: string): ShoalError {
     'invalid-argument',
     `ServiceSpec.Labels: "${label}" is not a known label; ${meant ? `did you mean ${meant}? The` : 'the'} prefix "${optionPrefix}" is reserved for these labels: ${[...byLabel.keys()].join(', ')}`,
   );
-}
-
-const dependencyForm =
-  'must be a comma-separated list of SERVICE[:CONDITION], where the default condition is service_started (db:service_healthy,migrate:service_completed_successfully)';
-
-function parseDependencies(value: string): Dependency[] {
-  const dependencies = value.split(',').map((part): Dependency => {
-    const [service = '', condition = 'service_started', ...more] = part.trim().split(':');
-    const known = dependencyConditions.find((one) => one === condition);
-    if (!values.serviceName.test(service) || known === undefined || more.length > 0) {
-      throw new values.BadOption(dependencyForm);
-    }
-    return { service, condition: known };
-  });
-  const seen = new Set<string>();
-  for (const { service } of dependencies) {
-    if (seen.has(service))
-      throw new values.BadOption(`must name each service once (${service} is there twice)`);
-    seen.add(service);
-  }
-  return dependencies;
-}
-
-export function formatDependencies(dependencies: readonly Dependency[]): string {
-  return dependencies
-    .map(({ service, condition }) => (condition === 'service_started' ? service : `${service}:${condition}`))
-    .join(',');
 }
 
 /** Returns the service names that a dependency may refer to: first the name within the service's own stack, then the name as written. */

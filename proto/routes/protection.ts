@@ -1,7 +1,7 @@
-/** Decides what protects a route. Pure. In: a route, and the other routes of its host name. Out: the routes whose `allow` and `passwords` apply to it. */
+/** Decides what protects a route. Pure. In: a route, and the other routes of its host name. Out: the routes whose `allow`, `passwords` and `auth` apply to it. */
 import type { Route } from './route.ts';
 
-export const protections = ['allow', 'passwords'] as const;
+export const protections = ['allow', 'passwords', 'auth'] as const;
 export type Protection = (typeof protections)[number];
 
 /** For each option, the route that has it: the route itself, or the nearest one with a shorter path. */

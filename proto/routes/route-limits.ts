@@ -27,6 +27,12 @@ export const routeLimits = {
     most: 10_000,
     remedy: 'use larger subnets, or filter in a firewall',
   },
+  authServices: {
+    name: 'route-auth-services',
+    what: 'different SERVICE:PORT after auth= in a stack',
+    most: 20,
+    remedy: 'let routes share a service',
+  },
   certificates: {
     name: 'route-certificates',
     what: 'bytes in the certificate secrets of a stack',

@@ -2,9 +2,11 @@
  * Routes: the host names and paths under which a service answers HTTP requests. Pure. In: the value of the label `shoal.route`.
  * Out: normalized routes, which contain no character that is special to HAProxy.
  */
+
 import type { Labels } from '../objects/objects.ts';
 import { routeLabel, routeTexts } from '../objects/route-label.ts';
 import { normalSubnet } from '../syntax/ip-address.ts';
+import { type Auth, formatAuth, longestAuthPath, parseAuth } from './auth.ts';
 
 export { routeLabel, routeTexts };
 
@@ -27,7 +29,9 @@ export interface Route {
   readonly allow?: readonly string[];
   /** The name of a secret in the format of htpasswd. */
   readonly passwords?: string;
-  /** Whether the route inherits neither `allow` nor `passwords` from shorter paths. */
+  /** The service that is asked about each request. */
+  readonly auth?: Auth;
+  /** Whether the route inherits no protection from shorter paths. */
   readonly isPublic?: boolean;
   /** Whether a cookie keeps each client on one task. */
   readonly isSticky?: boolean;
@@ -74,6 +78,7 @@ export function routeTarget({
   stripsPrefix,
   allow = [],
   passwords,
+  auth,
   isSticky,
   isPublic,
   isCompressed,
@@ -91,12 +96,15 @@ export function routeTarget({
     ...(isPublic ? ['public'] : []),
     ...allow.map((subnet) => `allow=${subnet}`),
     ...(passwords ? [`passwords=${passwords}`] : []),
+    ...(auth ? [`auth=${formatAuth(auth)}`] : []),
   ].join(' ');
 }
 
 /** Returns the route as the previous release can read it, or undefined if that release can read the route itself. */
 export function withoutNewOptions(route: Route): Route | undefined {
-  const { isPublic, isCompressed, hasHsts, rate, ...known } = route;
+  const { isPublic, isCompressed, hasHsts, rate, auth, ...known } = route;
+  // That release can't ask, so it must admit nobody.
+  if (auth) return { ...known, allow: ['0.0.0.0/32'] };
   return isPublic || isCompressed || hasHsts || rate ? known : undefined;
 }
 
@@ -126,8 +134,8 @@ export function routeFinder(routes: readonly Route[]): (name: string) => Route |
   };
 }
 
-export function isRestricted({ allow, passwords }: Partial<Route>): boolean {
-  return allow !== undefined || passwords !== undefined;
+export function isRestricted({ allow, passwords, auth }: Partial<Route>): boolean {
+  return allow !== undefined || passwords !== undefined || auth !== undefined;
 }
 
 /** Parsed routes are cached, because a service's routes are read once for each of its hosts, and parsing 1,000 routes takes 4 ms. */
@@ -171,6 +179,7 @@ export const routeOptions = {
   rate: '=COUNT/PERIOD',
   allow: '=ADDRESS',
   passwords: '=SECRET',
+  auth: '=SERVICE:PORT/PATH',
   public: '',
 } as const;
 
@@ -185,7 +194,7 @@ const slips: readonly (readonly [RegExp, string])[] = [
     'is not a route: commas separate routes, so write allow=ADDRESS once for each address',
   ],
   [
-    /^((strip-prefix|sticky|public|compress|hsts)( |$)|(protocol|allow|passwords|rate)=(?!\d+( |$)|https?:))/,
+    /^((strip-prefix|sticky|public|compress|hsts)( |$)|(protocol|allow|passwords|rate|auth)=(?!\d+( |$)|https?:))/,
     'is not a route: commas separate routes, and options follow their route after a space',
   ],
   [/(^|\s)#/, 'has a comment, which is not possible inside a label: move it above the label'],
@@ -235,7 +244,8 @@ type Draft = { -readonly [K in keyof Route]: K extends 'allow' ? string[] : Rout
 /** Returns the fault of an invalid option. The route is changed in place, because it may have thousands of addresses. */
 function addOption(route: Draft, option: string): string | undefined {
   const [key, value = ''] = option.split(/=(.*)/);
-  if ((key === 'protocol' || key === 'passwords' || key === 'rate') && route[key]) return `has ${key} twice`;
+  if ((key === 'protocol' || key === 'passwords' || key === 'rate' || key === 'auth') && route[key])
+    return `has ${key} twice`;
   if (option === 'strip-prefix') {
     if (!route.path) return 'has strip-prefix, but no path to remove';
     route.stripsPrefix = true;
@@ -265,6 +275,11 @@ function addOption(route: Draft, option: string): string | undefined {
   } else if (key === 'passwords') {
     if (!/^[\w.-]{1,64}$/.test(value)) return 'needs the name of a secret after passwords=';
     route.passwords = value;
+  } else if (key === 'auth') {
+    const auth = parseAuth(value);
+    if (!auth)
+      return `needs the name of a service, its port and a path of at most ${longestAuthPath} characters after auth=, such as auth=sso:4180/verify`;
+    route.auth = auth;
   } else return `has an unknown option: use ${routeOptionForms}`;
   return undefined;
 }

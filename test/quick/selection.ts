@@ -59,6 +59,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'agent/network/lost': ['end-connections'],
   'agent/network/proxy': ['port-reservations', 'tcp-proxy'],
   'agent/routes': [
+    'auth',
     'changes',
     'failing-tasks',
     'inheritance',
@@ -120,7 +121,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
   'manager/raft/snapshot': ['snapshot-sender'],
   'manager/raft/transport': ['strangers', 'transport'],
   'manager/reports': ['wrong-reports'],
-  'manager/routes': ['route-limits', 'route-publisher', 'route-rules'],
+  'manager/routes': ['route-auth', 'route-limits', 'route-publisher', 'route-rules'],
   'manager/volumes': ['directories', 'removal', 'volume-advice'],
   'manager/volumes/backups': ['backups', 'checked-pipes', 'repository-checks'],
   'proto/engine': ['engine-client'],

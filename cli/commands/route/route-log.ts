@@ -98,8 +98,10 @@ function lineOf({
   DurationMs,
   Task,
   Reason,
+  User,
 }: RouteRequest): string {
   const target = `${Method || '-'} ${Host + Path || '-'}`;
-  const fields = [Time, Node, Client || '-', target, Status || '-', `${DurationMs}ms`, Task || '-', Reason];
+  const client = `${Client || '-'}${User ? ` (${User})` : ''}`;
+  const fields = [Time, Node, client, target, Status || '-', `${DurationMs}ms`, Task || '-', Reason];
   return oneLine(fields.join('  ').trimEnd());
 }

@@ -1,11 +1,8 @@
 /** Translates a service's replicas, placement, dependencies and restart policy. */
 
+import { type DependencyCondition, formatDependencies } from '../../../proto/options/dependency-syntax.ts';
 import { interruptionLabel } from '../../../proto/options/restarts.ts';
-import {
-  type DependencyCondition,
-  formatDependencies,
-  optionLabel,
-} from '../../../proto/options/service-options.ts';
+import { optionLabel } from '../../../proto/options/service-options.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { hooksLabel } from './hooks.ts';
 import {

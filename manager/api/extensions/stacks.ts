@@ -212,7 +212,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
         stopGraceWarnings(cluster.store, spec, safeguards.careful?.get(spec.Name)),
       ),
       ...services.flatMap((spec) => portAddressWarnings(cluster.store, spec)),
-      ...services.flatMap((spec) => routeWarnings(cluster.store, spec)),
+      ...services.flatMap((spec) => routeWarnings(cluster.store, spec, services)),
       ...expiringLoginWarnings(services),
     ];
     const answer = stackSummaryAnswer({ ...named, warnings });

@@ -24,6 +24,7 @@ import {
   vxlanIdListOption,
 } from '../../../proto/objects/objects.ts';
 import { optionLabel, serviceOption } from '../../../proto/options/service-options.ts';
+import { authForLabel, isRouteTarget } from '../../../proto/routes/auth.ts';
 import { inheritsOption } from '../../../proto/routes/protection.ts';
 import {
   formatRoutes,
@@ -63,6 +64,7 @@ const mtuOption = 'com.docker.network.driver.mtu';
 /** Nodes without a task of the service get its labels too, and other labels, such as a dump command, may contain passwords. */
 const dataPlaneLabels = new Set([
   routeLabel,
+  authForLabel,
   optionLabel('route.wait'),
   optionLabel('route.headers'),
   optionLabel('ingress'),
@@ -232,7 +234,7 @@ export function buildServiceState(view: View, id: ServiceId): OverlayService | u
       ...Object.fromEntries(Object.entries(Spec.Labels).filter(([key]) => dataPlaneLabels.has(key))),
       ...(hasRoutes(Spec) && areManagersUpgraded(view) && inheritingRoutes(Spec.Labels)),
       // Requests don't wait for a service that is to have no task.
-      ...(hasRoutes(Spec) && isIdle && { [optionLabel('route.wait')]: '0' }),
+      ...(isRouteTarget(Spec.Labels) && isIdle && { [optionLabel('route.wait')]: '0' }),
     },
   };
 }

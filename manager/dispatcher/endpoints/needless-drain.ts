@@ -6,7 +6,7 @@
  */
 import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ServiceSpec, Task } from '../../../proto/objects/objects.ts';
-import { hasRoutes } from '../../../proto/routes/route.ts';
+import { isRouteTarget } from '../../../proto/routes/auth.ts';
 import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import { isIngressNetwork } from '../../model/networks/network-attachment.ts';
 import type { View } from '../../model/view.ts';
@@ -23,7 +23,7 @@ export function isDrainNeedless(view: View, task: Task): boolean {
 /** A deploy may give a published port to another service. Routes hold new requests for the next task, and wait for those in progress. */
 function keepsItsPorts(view: View, { ServiceID, Private }: Task): boolean {
   const service = view.get('service', ServiceID);
-  if (!service || hasRoutes(service.Spec)) return false;
+  if (!service || isRouteTarget(service.Spec.Labels)) return false;
   return service.IsStopped === true || Private.IsRestartRequested === true;
 }
 

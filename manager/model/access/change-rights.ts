@@ -28,6 +28,7 @@ import { mountedClusterSecret } from './cluster-secrets.ts';
 import { hostAccessOfService } from './grants.ts';
 import { grantFor, hasStack, outsideOfStacks, stackOf, stackOfName } from './ownership.ts';
 import {
+  refusalOfAuthTakeover,
   refusalOfProtection,
   refusalOfSharedHost,
   routeNeeds,
@@ -133,6 +134,7 @@ function refusalOfChange(
       (present && refusalOfSpec(view, caller, present)) ??
       refusalOfNames(view, caller, { present, spec: Spec, changes: all }) ??
       refusalOfSharedHost(view, caller, present, Spec) ??
+      refusalOfAuthTakeover(view, caller, Spec) ??
       refusalOfImage(view, caller, Spec) ??
       refusalOfCredentials(before as Service | undefined, Spec)
     );

@@ -1,12 +1,15 @@
 /** Checks the routes of a user who is restricted to certain stacks: domains, host names shared with other stacks, secrets and configs. */
+
 import type { Caller } from '../../../proto/objects/access.ts';
 import { type Service, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import type { Need } from '../../../proto/options/host-access.ts';
 import { errorPageNames, routeSecretsOf } from '../../../proto/options/route-options.ts';
+import { isRouteTarget } from '../../../proto/routes/auth.ts';
 import { passwordsId } from '../../../proto/routes/passwords.ts';
 import { isBelow } from '../../../proto/routes/protection.ts';
 import { isRestricted, isWildcard, type Route, routeName, routesOf } from '../../../proto/routes/route.ts';
 import type { Change } from '../change.ts';
+import { storedAuthService } from '../routes/route-auth.ts';
 import { errorPageConfig, routeSecrets } from '../routes/route-secrets.ts';
 import type { View } from '../view.ts';
 import { grantFor, hasStack, stackOf } from './ownership.ts';
@@ -97,8 +100,26 @@ export function refusalOfProtection(
   );
   return (
     entangled &&
-    `user ${caller.Name} may not change allow, passwords or public of the route ${routeName(entangled)}, because it shares its protection with a route outside of the user’s stacks. Ask an admin to change it`
+    `user ${caller.Name} may not change allow, passwords, auth or public of the route ${routeName(entangled)}, because it shares its protection with a route outside of the user’s stacks. Ask an admin to change it`
   );
+}
+
+/** A route prefers the authentication service of its own stack, so a new service can change a route's protection. */
+export function refusalOfAuthTakeover(view: View, caller: Caller, spec: ServiceSpec): string | undefined {
+  const stack = spec.Labels[stackLabel];
+  if (!isRouteTarget(spec.Labels)) return undefined;
+  const switching = view
+    .find('service', 'routeAuth', 'true')
+    .filter(({ Spec }) => Spec.Labels[stackLabel] === stack)
+    .flatMap(({ Spec }) => routesOf(Spec.Labels))
+    .filter(
+      ({ auth }) =>
+        auth &&
+        `${stack}_${auth.service}` === spec.Name &&
+        storedAuthService(view, auth, stack) === auth.service,
+    );
+  const refusal = refusalOfProtection(view, caller, switching);
+  return refusal && `a route would ask service ${spec.Name} in place of its present service, and ${refusal}`;
 }
 
 function foreignServices(view: View, caller: Caller, host: string): Service[] {
@@ -107,10 +128,11 @@ function foreignServices(view: View, caller: Caller, host: string): Service[] {
     .filter((service) => !hasStack(caller, stackOf(view, 'service', service)));
 }
 
-function protectionText({ allow, passwords, isPublic }: Route, { Labels }: ServiceSpec): string {
+function protectionText({ allow, passwords, auth, isPublic }: Route, { Labels }: ServiceSpec): string {
   return JSON.stringify([
     allow?.toSorted(),
     passwords && passwordsId(Labels[stackLabel], passwords),
+    auth && [Labels[stackLabel], auth],
     isPublic,
   ]);
 }

@@ -51,6 +51,8 @@ export const service: StoredKind<Service> = {
     ingress: by(['Spec'], ({ Spec }) => (needsIngress(Spec) || hasPortAddresses(Spec) ? ['true'] : [])),
     /** The key is `true` for services that have routes. */
     routes: by(['Spec'], ({ Spec }) => (hasRoutes(Spec) ? ['true'] : [])),
+    /** The key is `true` for services that have a route with the option `auth`. */
+    routeAuth: by(['Spec'], ({ Spec }) => (routesOf(Spec.Labels).some(({ auth }) => auth) ? ['true'] : [])),
     routeHost: by(['Spec'], ({ Spec }) => unique(routesOf(Spec.Labels).map(({ host }) => host))),
     /** Indexes services by the names of the secrets that may hold their routes' certificates or passwords. */
     routeSecret: by(['Spec'], ({ Spec }) => unique(routeSecretNames(Spec.Labels))),

@@ -3,12 +3,14 @@
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { ServiceSpec } from '../../../proto/objects/objects.ts';
 import { routeDetailLabels } from '../../../proto/options/route-options.ts';
+import { authForLabel, isRouteTarget } from '../../../proto/routes/auth.ts';
 import { hasRoutes, routeLabel, routeName, routesOf } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { stackByLabel } from '../kinds/kind.ts';
 import type { View } from '../view.ts';
+import { authWarnings } from './route-auth.ts';
 import { routeMistakes } from './route-mistakes.ts';
 import { chosenRouteServers, whyCannotServeRoutes } from './route-servers.ts';
 
@@ -18,17 +20,18 @@ export function checkRouteOptions(spec: ServiceSpec): void {
     throw new ShoalError('invalid-argument', `ServiceSpec.Labels: ${label} ${why}`);
   };
   if (!hasRoutes(spec)) {
-    const label = routeDetailLabels.find((one) => one in spec.Labels);
-    if (label) refuse(label, `has no effect without a route (${routeLabel})`);
-    return;
+    const detail = routeDetailLabels.find((one) => one in spec.Labels);
+    if (detail) refuse(detail, `has no effect without a route (${routeLabel})`);
   }
+  if (!isRouteTarget(spec.Labels)) return;
+  const [label, what] = hasRoutes(spec) ? [routeLabel, 'route'] : [authForLabel, 'label'];
   if (spec.Mode.ReplicatedJob ?? spec.Mode.GlobalJob)
-    refuse(routeLabel, 'is for services that keep running, not for jobs');
+    refuse(label, 'is for services that keep running, not for jobs');
   const network = spec.TaskTemplate.Networks?.find(({ Target }) => Target === 'host' || Target === 'none');
   if (network)
     refuse(
-      routeLabel,
-      `needs the ingress network, which a task on the network ${network.Target} can't join: remove the route or that network`,
+      label,
+      `needs the ingress network, which a task on the network ${network.Target} can't join: remove the ${what} or that network`,
     );
 }
 
@@ -68,15 +71,17 @@ export function describeRouteConflict(
   return holder ? describeTakenRoute(claim, holder.Spec, spec) : undefined;
 }
 
-/** Returns warnings about the routes of `spec` before it is stored. The docker CLI shows these warnings too. */
-export function routeWarnings(view: View, spec: ServiceSpec): string[] {
+/** Returns warnings about the routes of `spec` before it is stored. The docker CLI shows these warnings too. `specs` are all services of a deploy. */
+export function routeWarnings(view: View, spec: ServiceSpec, specs = [spec]): string[] {
   if (!hasRoutes(spec)) {
     if (!hasRoutes(spec.TaskTemplate.ContainerSpec)) return [];
     return [
       `service ${spec.Name}: ${routeLabel} has no effect as a container label; in a compose file, put it under deploy.labels`,
     ];
   }
-  return [...routeMistakes(spec), ...serverWarnings(view)].map((text) => `service ${spec.Name}: ${text}`);
+  return [...routeMistakes(spec), ...authWarnings(view, spec, specs), ...serverWarnings(view)].map(
+    (text) => `service ${spec.Name}: ${text}`,
+  );
 }
 
 function serverWarnings(view: View): string[] {

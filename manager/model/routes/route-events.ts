@@ -5,6 +5,7 @@ import type { ClusterNode, Service } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { hasRoutes } from '../../../proto/routes/route.ts';
 import { servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import type { StoreEvent } from '../store-event.ts';
 import type { View } from '../view.ts';
 import { publishedRoutePorts, servicesOnRoutePorts } from './route-servers.ts';
@@ -31,6 +32,7 @@ export function changesRouteServers(event: StoreEvent, view: View): boolean {
   const { object, previous } = event;
   if (event.op !== 'update' || !previous) return object.Spec.Labels[servesRoutesLabel] === 'true';
   if (object.Spec === previous.Spec && object.Description === previous.Description) return false;
-  const factsOf = (node: ClusterNode) => [node.Spec.Labels[servesRoutesLabel], dataPlaneOf(node).kind].join();
+  const factsOf = (node: ClusterNode) =>
+    [node.Spec.Labels[servesRoutesLabel], dataPlaneOf(node).kind, isAgentUpgraded(node)].join();
   return factsOf(object) !== factsOf(previous);
 }

@@ -4,6 +4,7 @@ import { dataPlaneOf } from '../../../proto/networks/data-plane.ts';
 import type { ClusterNode, PortConfig, Service, ServiceSpec } from '../../../proto/objects/objects.ts';
 import { isTerminal } from '../../../proto/objects/task-state.ts';
 import { httpPort, httpsPort, servesRoutesLabel } from '../../../proto/routes/settings.ts';
+import { isAgentUpgraded } from '../../../proto/rpc/upgraded.ts';
 import type { View } from '../view.ts';
 
 /** Returns the nodes that are chosen to serve routes, including nodes that are down or unable to serve. */
@@ -18,6 +19,9 @@ export function whyCannotServeRoutes(view: View, node: ClusterNode): string | un
   const { kind } = dataPlaneOf(node);
   if (kind === 'docker') return 'it runs Docker Engine without shoald';
   if (kind !== 'vxlan') return 'it has no overlay networks';
+  // It would pass on forged names of users, and leave longer paths open.
+  if (view.find('service', 'routeAuth', 'true').length > 0 && !isAgentUpgraded(node))
+    return 'it must be upgraded first, because a route has the option auth';
   // Also count tasks that are not running yet. Otherwise HAProxy would take the ports while a task restarts.
   const holder = servicesOnRoutePorts(view).find(({ ID }) =>
     view

@@ -21,7 +21,8 @@ import {
   hasRunningContainer,
   isActive,
 } from '../../../proto/objects/task-state.ts';
-import { type Dependency, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
+import type { Dependency } from '../../../proto/options/dependency-syntax.ts';
+import { namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { assertNever } from '../../../proto/runtime/errors.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { modeName, slotKey } from '../tables.ts';

@@ -19,6 +19,7 @@ describe('the HAProxy of Debian experimental', () => {
       const routes = [
         `a.test=${task.port} sticky compress hsts`,
         `a.test/admin=${task.port} strip-prefix allow=127.0.0.0/8 passwords=admins rate=100/10s`,
+        `e.test=${task.port} auth=web:${task.port}/verify`,
         '*.b.test=https://a.test',
         `c.test=${task.port} protocol=grpc`,
         `d.test=${task.port} protocol=https`,
@@ -35,6 +36,7 @@ describe('the HAProxy of Debian experimental', () => {
       const sent = { isSecure: true, path: '/admin/x', headers: login('ann:secret') };
       for (const method of ['GET', 'POST'])
         assert.equal((await node.request('a.test', { ...sent, method })).url, '/x');
+      assert.equal((await node.request('e.test', { path: '/x' })).url, '/x');
       // HAProxy leaves out a route that it rejects, and that is a problem.
       assert.doesNotMatch(JSON.stringify(node.report.problems), /HAProxy/);
     } finally {

@@ -16,13 +16,14 @@ export function browserMissing(): string | undefined {
   return executablePath ? undefined : 'chromium is not installed';
 }
 
-export async function launchBrowser(): Promise<Browser> {
+/** `mapping` is a rule that gives host names a port on the loopback address. */
+export async function launchBrowser(mapping?: string): Promise<Browser> {
   const { chromium } = await import('playwright-core');
   // DNS resolution is disabled, so the browser can contact only the loopback address.
   const args = [
     '--disable-gpu',
     '--disable-quic',
-    '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+    `--host-resolver-rules=${mapping ? `${mapping}, ` : ''}MAP * ~NOTFOUND, EXCLUDE 127.0.0.1`,
   ];
   return chromium.launch({ executablePath: executablePath!, args });
 }

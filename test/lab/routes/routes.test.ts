@@ -1,4 +1,5 @@
 /** Tests routes on three hosts from a user's view, with pebble as the authority and curl as the client. The tests build on each other. */
+
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
@@ -28,6 +29,7 @@ import {
   startLabPebble,
   startRoutesLab,
 } from './routes-lab.ts';
+import { singleSignOnTests } from './single-sign-on.ts';
 import { loadTraefikImage } from './traefik-image.ts';
 import { webApp } from './web-app.ts';
 
@@ -87,6 +89,7 @@ describe('lab: routes', function () {
   describe('faults', faultTests);
   describe('without routes', withoutRoutesTests);
   describe('the only route', onlyRouteTests);
+  describe('single sign-on', () => singleSignOnTests(() => lab));
   describe('long requests', () => {
     // These routes use plain HTTP, and would otherwise wait for certificates.
     before(() => h1.shoal('swarm', 'update', '--acme-agree=false'));

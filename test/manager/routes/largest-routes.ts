@@ -31,6 +31,7 @@ const options: Record<keyof typeof routeOptions, (at: number, addresses: number)
   rate: () => 'rate=1000000/1h',
   allow: (at, addresses) => allowed(addresses, at * addresses),
   passwords: () => 'passwords=staff',
+  auth: () => 'auth=sso:4180/verify',
   public: () => 'public',
 };
 

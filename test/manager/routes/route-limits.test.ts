@@ -62,6 +62,11 @@ describe('api: limits and rights of routes', function () {
     routes: async (amount) => routed('blog_site', hosts(amount, 'https://a.example')),
     servers: async (amount) => routed('blog_site', hosts(1_000), Math.ceil(amount / 1_000)),
     addresses: async (amount) => routed('blog_site', `a.test=80 ${allowed(amount)}`),
+    authServices: async (amount) =>
+      routed(
+        'blog_site',
+        Array.from({ length: amount }, (_, at) => `h${at}.test=80 auth=sso:${at + 1}`).join(),
+      ),
     async certificates(amount) {
       const { chain, key } = certificateFor(['h1999.test']);
       await succeeds(

@@ -328,7 +328,7 @@ describe('api: routes of services', () => {
 
     it('can’t be overridden by a user of another stack, who may keep what an admin has set', async () => {
       const user = await limitedUser('shop');
-      const refusal = /may not change allow, passwords or public of the route a\.example\.com\/admin\/api/;
+      const refusal = /may not change allow, passwords, auth or public of the route a\.example\.com\/admin\/api/;
       await secret('shop_mine', hashes, 'shop');
       for (const options of ['public', 'allow=0.0.0.0/0', 'passwords=mine'])
         await refused(update(lower(options), user), refusal);
@@ -343,7 +343,7 @@ describe('api: routes of services', () => {
     it('can’t be changed by a limited user while another stack inherits it', async () => {
       const user = await limitedUser('bank');
       const open = upper('a.example.com=80,a.example.com/admin=80');
-      await refused(update(open, user), /may not change allow, passwords or public/);
+      await refused(update(open, user), /may not change allow, passwords, auth or public/);
       await succeeds(update(lower('public')));
       await succeeds(update(open, user));
     });

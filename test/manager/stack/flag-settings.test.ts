@@ -133,7 +133,7 @@ describe('stack: settings made with flags', () => {
   });
 
   it('include the options of a route that the file sets', () => {
-    const added = 'compress hsts rate=5/1s allow=10.0.0.0/8 passwords=staff';
+    const added = 'compress hsts rate=5/1s allow=10.0.0.0/8 passwords=staff auth=sso:80/';
     cluster.deploy(routes(`${site} sticky`));
     cluster.setWithFlags(routes(`${site} sticky ${added}`));
     cluster.deploy(routes('a.example=81'));

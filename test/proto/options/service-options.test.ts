@@ -1,12 +1,7 @@
 import assert from 'node:assert/strict';
 import * as fc from 'fast-check';
-import {
-  dependencyConditions,
-  formatDependencies,
-  optionLabel,
-  readServiceOptions,
-  serviceOption,
-} from '../../../proto/options/service-options.ts';
+import { dependencyConditions, formatDependencies } from '../../../proto/options/dependency-syntax.ts';
+import { optionLabel, readServiceOptions, serviceOption } from '../../../proto/options/service-options.ts';
 import { isShoalError } from '../../../proto/runtime/errors.ts';
 
 describe('options of services in labels', () => {
