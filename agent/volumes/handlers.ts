@@ -3,7 +3,9 @@
 import type { VolumeMarker } from '../../proto/objects/volume.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { backupHandlers } from './backup/backup.ts';
+import { Journal } from './backup/journal.ts';
 import { loadHandlers } from './backup/load.ts';
+import { withWritersPaused } from './backup/paused-copy.ts';
 import { examineTarget } from './backup-target.ts';
 import { compareVolume } from './comparison.ts';
 import type { VolumeContext, VolumeHandlers } from './handler-types.ts';
@@ -15,11 +17,15 @@ import { transferHandlers } from './transfer/transfer.ts';
 
 export function volumeHandlers(context: VolumeContext): VolumeHandlers {
   const { volumes, engine } = context;
-  const transfers = transferHandlers(context);
+  const journal = new Journal(context);
+  const transfers = transferHandlers(context, ({ name, maxPauseMs, signal }, work) => {
+    const limit = { maxPauseMs, remedy: 'raise --max-pause, or copy while less is written' };
+    return withWritersPaused({ ...context, journal, signal }, [name], limit, work);
+  });
   const keptImages = new KeptImages(context);
   return {
     ...transfers,
-    ...backupHandlers(context),
+    ...backupHandlers(context, journal),
     ...loadHandlers(context),
     async measure({ names }, { signal }) {
       const sizes = [];

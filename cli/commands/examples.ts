@@ -144,6 +144,12 @@ export const examples: Record<string, readonly { comment: string; command: strin
   'volume move': [
     { comment: 'Move a volume and its tasks to the node h3', command: 'shoal volume move shop_db h3' },
   ],
+  'volume copy': [
+    {
+      comment: 'Replace the data of staging with that of production',
+      command: 'shoal volume copy --force shop_db shop-staging_db',
+    },
+  ],
   'volume restore': [
     { comment: 'Replace the data with the latest backup', command: 'shoal volume restore --force shop_db' },
     {

@@ -92,7 +92,7 @@ const commandGroups: Readonly<Record<string, Groups>> = {
   volume: {
     'Manage volumes': 'ls inspect update rm',
     'Back up and restore': 'backup snapshots restore',
-    'Move data': 'move assign import export cancel',
+    'Move data': 'move copy assign import export cancel',
     'Other commands': 'help',
   },
 };

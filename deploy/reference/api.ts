@@ -79,6 +79,8 @@ export const extensions: Record<string, Record<string, string>> = {
     'POST /swarm/volumes/:name/move': 'Starts a move. The body has `Node`, `Force` and `With`.',
     'POST /swarm/volumes/:name/move/plan':
       'Plans that move, and lists the `Targets`. With `?drain=true`, the node’s volumes with earlier names count as moved.',
+    'POST /swarm/volumes/:name/copy':
+      'Starts a copy into the volume `To`, which has the operation. The body also has `Node`, `Force` and `MaxPause`.',
     'POST /swarm/volumes/:name/update': 'Starts a conversion. The body has `Copies`, which is 1 or 2.',
     'POST /swarm/volumes/:name/cancel': "Cancels the volume's operation.",
     'POST /swarm/volumes/:name/import':

@@ -227,5 +227,6 @@ export const replyForms: Record<VolumeRequestKind, z.ZodType> = {
   retire: nothing,
   'send-archive': nothing,
   'send-copy': nothing,
+  'send-paused-copy': z.object({ digest, pausedMs: count }),
   snapshots: z.object({ snapshots: snapshot.array() }),
 };

@@ -3,6 +3,7 @@
 import { runBackup } from './backups/backups.ts';
 import { runRestore } from './backups/restores.ts';
 import { runExport, runImport } from './operations/archive.ts';
+import { runCopy } from './operations/copy.ts';
 import { runMove } from './operations/move.ts';
 import type { Runners } from './operations/operations.ts';
 import { runRemoval } from './operations/removal.ts';
@@ -12,6 +13,7 @@ export const runners: Runners = {
   move: runMove,
   swap: runSwap,
   conversion: runMove,
+  copy: runCopy,
   import: runImport,
   export: runExport,
   backup: runBackup,

@@ -300,7 +300,7 @@ function oldCopy({ view, volume, name, reference }: Scene, [receiver]: readonly 
     const copy = copyOn(view.get('node', NodeID as NodeId), Name);
     const steps = [
       `${shoal} volume assign ${Name} ${reference(NodeID as NodeId)}`,
-      `${shoal} volume export ${Name} - | ${shoal} volume import --force --node ${reference(receiver.ID)} ${name} -`,
+      `${shoal} volume copy --force --node ${reference(receiver.ID)} ${Name} ${name}`,
       `${shoal} volume rm ${Name}`,
     ];
     // An old copy with its own marker once had a record, so tasks may have changed it. Its former marker is then meaningless.

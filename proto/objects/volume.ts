@@ -159,7 +159,7 @@ export type VolumeEvidence = 'volume' | 'marker';
 export interface VolumeOperation {
   /** The operation's id, shared by all volumes that are handled together. */
   ID: string;
-  Kind: 'move' | 'swap' | 'conversion' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
+  Kind: 'move' | 'swap' | 'conversion' | 'copy' | 'import' | 'export' | 'restore' | 'backup' | 'remove';
   /** When the operation started, in RFC 3339. */
   StartedAt: string;
   /** A phrase for users that follows "volume NAME is", such as "being moved to node h2". */
@@ -171,6 +171,8 @@ export interface VolumeOperation {
   /** Set once the operation has changed the record. It can then no longer be cancelled. */
   IsCommitted?: true;
   Progress?: OperationProgress;
+  /** How long a copy has paused the writers of its source. */
+  PausedMs?: number;
 }
 
 export interface OperationProgress {
@@ -181,7 +183,7 @@ export interface OperationProgress {
   TotalBytes?: number;
 }
 
-export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind'> {
+export interface VolumeOutcome extends Pick<VolumeOperation, 'ID' | 'Kind' | 'PausedMs'> {
   /** When the operation ended, in RFC 3339. */
   EndedAt: string;
   /** Why the operation failed. Absent if it succeeded. */

@@ -1,5 +1,5 @@
 /** The operations that copy volume data, in the form that volume records store, and the API requests that start them. */
-import type { NodeId } from '../objects/ids.ts';
+import type { NodeId, VolumeId } from '../objects/ids.ts';
 import type { VolumeOperation } from '../objects/volume.ts';
 
 /** The steps in order. The log entry that starts the step `activate` also changes the volume's owner and generation. */
@@ -21,6 +21,14 @@ export interface ReplaceOperation extends VolumeOperation {
 /** A `swap` moves replicated volumes to their secondary, and has no steps. A `conversion` copies them on their own node. */
 export interface MoveOperation extends ReplaceOperation {
   Kind: 'move' | 'swap' | 'conversion';
+}
+
+/** Fills its volume with the data of another volume. Only the record of the volume that is filled has the operation. */
+export interface CopyOperation extends ReplaceOperation {
+  Kind: 'copy';
+  /** The volume that is read, as it was when the operation started. */
+  From: { ID: VolumeId; Name: string; NodeID: NodeId; Generation: number };
+  MaxPauseMs: number;
 }
 
 export interface ImportOperation extends ReplaceOperation {
@@ -51,6 +59,16 @@ export interface MoveRequest {
   readonly Force?: boolean;
   /** The other host directories that move with the volume. Each must be listed explicitly. */
   readonly With?: readonly string[];
+}
+
+/** The body of POST /swarm/volumes/NAME/copy. */
+export interface CopyRequest {
+  readonly To: string;
+  /** The node for the copy. An existing volume stays on its node by default, and a new one is created beside the original. */
+  readonly Node?: string | undefined;
+  readonly Force?: boolean | undefined;
+  /** A duration such as `10s`. The default is the label `shoal.backup.max-pause` of the original's service. */
+  readonly MaxPause?: string | undefined;
 }
 
 /** The response of routes that start an operation. GET /swarm/volumes/NAME shows its progress and its outcome. */

@@ -96,7 +96,15 @@ export interface TransferRequests {
     request: SourceVolume & CopyPass;
     response: Nothing;
   };
-  /** Receives the data that `send-copy` sends. */
+  /**
+   * Pauses the volume's writers, runs one pass of rsync, and computes the digest of the same instant. Fails with 'timeout' after `maxPauseMs`, and
+   * with 'conflict' if a writer has started or stopped meanwhile.
+   */
+  'send-paused-copy': {
+    request: SourceVolume & DigestFormat & { readonly channel: TransferChannel; readonly maxPauseMs: number };
+    response: { readonly digest: DirectoryDigest; readonly pausedMs: number };
+  };
+  /** Receives the data that `send-copy` or `send-paused-copy` sends. */
   'receive-copy': {
     request: CopyPass & {
       readonly staging: string;

@@ -93,6 +93,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'manager/overload': { seconds: 21, isLong: true },
   'manager/raft/killed-leader': { seconds: 80, isLong: true },
   'manager/routes/route-limits': { seconds: 5, hasSpeedLimits: true },
+  'manager/volumes/operations/copy': { seconds: 12 },
   'manager/volumes/operations/interruptions': { seconds: 38, isLong: true },
   'manager/volumes/operations/move': { seconds: 10 },
   'proto/backup/live-backups': { seconds: 5 },

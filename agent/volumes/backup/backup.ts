@@ -27,7 +27,7 @@ import type { SourceVolume } from '../../../proto/volumes/transfer-requests.ts';
 import type { VolumeCall, VolumeContext, VolumeHandlers } from '../handler-types.ts';
 import { dataEntry, type RecordedData, recordedData } from './data-directories.ts';
 import { stageDump } from './dump.ts';
-import { type BackupContext, Journal } from './journal.ts';
+import type { BackupContext, Journal } from './journal.ts';
 import { completeWithPause, copyWhileRunning } from './paused-copy.ts';
 import { restoreSnapshot } from './restore.ts';
 
@@ -50,8 +50,10 @@ interface Source extends RecordedData {
   readonly earlier: readonly Snapshot[];
 }
 
-export function backupHandlers(context: VolumeContext): VolumeHandlers<keyof BackupRequests> {
-  const journal = new Journal(context);
+export function backupHandlers(
+  context: VolumeContext,
+  journal: Journal,
+): VolumeHandlers<keyof BackupRequests> {
   const queue = new BackupQueue(context.clock);
   const inTurn = takingTurns();
   return {

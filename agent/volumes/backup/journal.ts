@@ -1,6 +1,6 @@
 /**
- * Records the staging directories and paused containers of the backups in progress, and cleans up after a daemon that
- * was killed. The file exists only during backups.
+ * Records the staging directories and paused containers of the backups and copies in progress, and cleans up after a daemon that
+ * was killed. The file exists only meanwhile.
  */
 
 import { mkdir, rm } from 'node:fs/promises';
@@ -9,10 +9,11 @@ import pLimit from 'p-limit';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { readRebuildableJsonFile, writeJsonFile } from '../../../proto/runtime/json-file.ts';
 import { runProgram } from '../../../proto/runtime/run-program.ts';
+import { takingTurns } from '../../../proto/runtime/turns.ts';
 import type { VolumeContext } from '../handler-types.ts';
 import type { RecordedData } from './data-directories.ts';
 
-/** The context of one backup or restore. */
+/** The context of one backup, restore or copy. */
 export interface BackupContext extends VolumeContext {
   readonly journal: Journal;
   readonly signal: AbortSignal;
@@ -30,6 +31,7 @@ export class Journal {
   readonly #path: string;
   readonly #entries = new Set<Entry>();
   readonly #writes = pLimit(1);
+  readonly #inTurn = takingTurns();
 
   constructor(context: VolumeContext) {
     this.#context = context;
@@ -61,6 +63,13 @@ export class Journal {
         await this.#remove(directories);
       }
     });
+  }
+
+  /** Runs `work` when no other backup or copy may pause these containers, because the end of that pause would resume them too early. */
+  inTurnFor<T>(containers: readonly string[], work: () => Promise<T>): Promise<T> {
+    // A fixed order prevents deadlocks.
+    const [first, ...others] = containers.toSorted();
+    return first === undefined ? work() : this.#inTurn(first, () => this.inTurnFor(others, work));
   }
 
   /** Records the containers in the journal while `work` pauses and resumes them. */

@@ -26,6 +26,12 @@ interface Copy extends RecordedData {
   readonly staging: string;
 }
 
+interface PauseLimit {
+  readonly maxPauseMs: number;
+  /** What the user can do if the time is too short. */
+  readonly remedy: string;
+}
+
 /**
  * The first pass for one volume. It leaves room for the second pass, which writes the new version of a file beside the old version. Returns that room,
  * which is at least `spareBytes`.
@@ -43,28 +49,43 @@ export async function copyWhileRunning(context: BackupContext, copy: Copy, spare
 }
 
 /** The second pass, for which the writers of the volumes in `paused` are paused. Returns the length of the pause. */
-export async function completeWithPause(
+export function completeWithPause(
   context: BackupContext,
   copies: readonly Copy[],
   paused: readonly string[],
   maxPauseMs: number,
 ): Promise<number> {
+  const remedy = 'raise the label shoal.backup.max-pause, or use shoal.backup.dump';
+  return withWritersPaused(context, paused, { maxPauseMs, remedy }, async (signal) => {
+    for (const copy of copies) await copyOnce({ ...context, signal }, copy, 'last');
+  });
+}
+
+/** Runs `work` while no container can write to the volumes `names`. Returns the length of the pause. */
+export async function withWritersPaused(
+  context: BackupContext,
+  names: readonly string[],
+  limit: PauseLimit,
+  work: (signal: AbortSignal) => Promise<void>,
+): Promise<number> {
   const { engine, journal, signal } = context;
   const { pauses } = engine;
   if (!pauses) throw new ShoalError('not-supported', 'the engine of this node can’t pause containers');
-  const writers = await startedWriters(context, paused);
-  const running: string[] = [];
-  for (const { id, phase } of writers) {
+  const writers = await startedWriters(context, names);
+  const started = writers.filter(({ phase }) => phase === 'running').map(({ id }) => id);
+  return journal.inTurnFor(started, async () => {
+    signal.throwIfAborted();
+    const running: string[] = [];
     // Skip containers that the user has paused, so that they stay paused after the copy.
-    if (phase === 'running' && !(await pauses.isPaused(id))) running.push(id);
-  }
-  const exits = await lastExits(context, writers);
-  const copyRest = async (passSignal: AbortSignal): Promise<void> => {
-    for (const copy of copies) await copyOnce({ ...context, signal: passSignal }, copy, 'last');
-    await requireNoOtherWriter(context, pauses, paused, writers, exits);
-  };
-  if (running.length === 0) return copyRest(signal).then(() => 0);
-  return journal.withPaused(running, () => whilePaused(pauses, running, maxPauseMs, signal, copyRest));
+    for (const id of started) if (!(await pauses.isPaused(id))) running.push(id);
+    const exits = await lastExits(context, writers);
+    const checkedWork = async (workSignal: AbortSignal): Promise<void> => {
+      await work(workSignal);
+      await requireNoOtherWriter(context, pauses, names, writers, exits);
+    };
+    if (running.length === 0) return checkedWork(signal).then(() => 0);
+    return journal.withPaused(running, () => whilePaused(pauses, running, limit, signal, checkedWork));
+  });
 }
 
 /** Returns the disk space that the largest file uses, but at least `minimum`. */
@@ -84,13 +105,13 @@ async function largestFileBytes(
 async function whilePaused(
   pauses: EnginePauses,
   containerIds: readonly string[],
-  maxPauseMs: number,
+  { maxPauseMs, remedy }: PauseLimit,
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<void>,
 ): Promise<number> {
   const tooLong = new ShoalError(
     'timeout',
-    `the copy did not finish within the maximum pause of ${formatDurationMs(maxPauseMs)}: raise the label shoal.backup.max-pause, or use shoal.backup.dump`,
+    `the copy did not finish within the maximum pause of ${formatDurationMs(maxPauseMs)}: ${remedy}`,
   );
   const pause = await pauses.pause(containerIds, maxPauseMs);
   const resumed = new AbortController();

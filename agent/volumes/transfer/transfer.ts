@@ -43,7 +43,16 @@ interface Call {
   progress?(progress: { bytes: number }): void;
 }
 
-export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof TransferRequests> {
+/** Runs `work` while the writers of the volume `name` are paused, and returns the length of the pause. */
+type Pausing = (
+  pause: { readonly name: string; readonly maxPauseMs: number; readonly signal: AbortSignal },
+  work: (signal: AbortSignal) => Promise<void>,
+) => Promise<number>;
+
+export function transferHandlers(
+  context: VolumeContext,
+  pausing: Pausing,
+): VolumeHandlers<keyof TransferRequests> {
   const { volumes, engine, clusterImages } = context;
   const transfers = new Transfers(context);
   const inTurn = takingTurns();
@@ -69,6 +78,7 @@ export function transferHandlers(context: VolumeContext): VolumeHandlers<keyof T
     'create-staging': (request, { signal }) =>
       done(inTurn(request.staging, () => transfers.createStaging(request, signal))),
     'send-copy': (request, call) => done(transfers.sendCopy(request, { signal: call.signal })),
+    'send-paused-copy': (request, { signal }) => transfers.sendPausedCopy(request, pausing, signal),
     'receive-copy': (request, call) => inTurn(request.staging, () => transfers.receiveCopy(request, call)),
     'keep-hashes': ({ name }, { signal }) => done(transfers.keepHashes(name, signal)),
     'hash-files': ({ name }, { signal }) => done(transfers.hashFiles(name, signal)),
@@ -123,7 +133,7 @@ class Transfers {
     if (volume.isFile)
       throw new ShoalError(
         'failed-precondition',
-        `${volume.hostPath} is a single file, which can't be moved or exported. Back it up, and restore it with --node NODE or with --as NAME`,
+        `${volume.hostPath} is a single file, which can't be moved, copied or exported. Back it up, and restore it with --node NODE or with --as NAME`,
       );
     await requireOneFileSystem(volume);
     this.#context.volumes.mirrors?.requireAllWrites(name);
@@ -178,6 +188,23 @@ class Transfers {
     if (!isFinal) return;
     await this.#requireNoWriter(source.name);
     await this.source(source);
+  }
+
+  /** The pause begins only once the receiver has connected. */
+  async sendPausedCopy(request: VolumeRequestOf<'send-paused-copy'>, pausing: Pausing, signal: AbortSignal) {
+    const { name, channel, maxPauseMs, isPerFile } = request;
+    const directory = directoryOf(await this.source(request));
+    let digest!: DirectoryDigest;
+    const pausedMs = await this.#connected(channel, { signal }, (connection) =>
+      pausing({ name, maxPauseMs, signal }, async (pauseSignal) => {
+        [digest] = await Promise.all([
+          untilAborted(this.digest(name, directory, isPerFile, pauseSignal), pauseSignal),
+          sendDirectory(directory, connection, this.#context, pauseSignal),
+        ]);
+      }),
+    );
+    await this.source(request);
+    return { digest, pausedMs };
   }
 
   async receiveCopy(request: VolumeRequestOf<'receive-copy'>, call: Call) {

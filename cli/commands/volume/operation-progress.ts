@@ -4,9 +4,11 @@ import type { VolumeOutcome } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import { poll } from '../../../proto/runtime/runtime.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
-import type { Context } from '../../client/command-context.ts';
+import type { StartedOperation } from '../../../proto/volumes/operations.ts';
+import type { Context, WaitFlags } from '../../client/command-context.ts';
 import { waitingFor } from '../../client/waiting-line.ts';
-import type { ProgressLine } from '../../output/progress-line.ts';
+import { printNote } from '../../output/output.ts';
+import { type ProgressLine, progressLine } from '../../output/progress-line.ts';
 import { afterElection } from '../progress/wait.ts';
 import { getVolume } from './volume-requests.ts';
 
@@ -48,9 +50,29 @@ export async function followOperation(
   id: string,
   line: ProgressLine,
   target?: string,
-): Promise<void> {
-  const { Kind, Error: error, Node } = await waitForOutcome(context, name, id, line);
-  if (error === undefined) return;
+): Promise<VolumeOutcome> {
+  const outcome = await waitForOutcome(context, name, id, line);
+  const { Kind, Error: error, Node } = outcome;
+  if (error === undefined) return outcome;
+  if (Kind === 'copy')
+    throw new ShoalError('failed-precondition', `the copy to volume ${name} failed: ${error}`);
   const note = Kind === 'move' && Node !== target ? `\nThe volume and its tasks stay on node ${Node}.` : '';
   throw new ShoalError('failed-precondition', `the ${Kind} of volume ${name} failed: ${error}${note}`);
+}
+
+/** Follows a move or a copy. As with services, Ctrl-C only stops the waiting, and the operation continues. */
+export function followUntilInterrupted(
+  context: Context,
+  kind: 'move' | 'copy',
+  { ID, Node, Volumes: [name = ''] }: StartedOperation,
+  flags: WaitFlags,
+): Promise<VolumeOutcome> {
+  const line = progressLine(context, flags);
+  const leave = (): void => {
+    line.clear();
+    printNote(`The ${kind} continues in the background. To cancel it: ${shoal} volume cancel ${name}`);
+    process.kill(process.pid, 'SIGINT');
+  };
+  process.once('SIGINT', leave);
+  return followOperation(context, name, ID, line, Node).finally(() => process.off('SIGINT', leave));
 }

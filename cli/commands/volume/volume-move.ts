@@ -5,13 +5,12 @@ import type { MovePlan } from '../../../proto/api/volumes.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
 import { isDirectoryName } from '../../../proto/syntax/host-directory.ts';
-import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { nounWithNames, plural } from '../../../proto/syntax/wording.ts';
 import type { MoveRequest, StartedOperation } from '../../../proto/volumes/operations.ts';
 import { type Context, collect, type WaitFlags, waitOptions } from '../../client/command-context.ts';
 import { print, printNote } from '../../output/output.ts';
 import { progressLine } from '../../output/progress-line.ts';
-import { followOperation, waitForOutcome } from './operation-progress.ts';
+import { followUntilInterrupted, waitForOutcome } from './operation-progress.ts';
 import { RestartedServices } from './restarted-services.ts';
 import { getVolumes, volumePath } from './volume-requests.ts';
 
@@ -45,7 +44,7 @@ export function addMove(volume: Command, context: Context): void {
       });
       if (started.ID === '') return print(`${subject(started)} already on node ${started.Node}.`);
       if (flags.detach) return print(`${subject(started)} being moved to node ${started.Node}.`);
-      await follow(context, started, flags);
+      await followUntilInterrupted(context, 'move', started, flags);
       print(`${subject(started)} now on node ${started.Node}.`);
       if (!flags.quiet && !started.IsSwap) printWhatStays(started);
       await services.requireRunning(started.Volumes, flags);
@@ -53,7 +52,7 @@ export function addMove(volume: Command, context: Context): void {
   volume
     .command('cancel')
     .description(
-      'cancel a move, import or other operation on a volume, if the data has not been replaced yet',
+      'cancel a move, copy, import or other operation on a volume, if the data has not been replaced yet',
     )
     .argument('<volume>')
     .action(async (name: string) => {
@@ -87,22 +86,6 @@ function subject({ Volumes }: StartedOperation): string {
   return `${nounWithNames('Volume', Volumes)} ${plural(Volumes.length, 'is', 'are')}`;
 }
 
-/** As with services, Ctrl-C only stops the waiting. The operation continues. */
-async function follow(
-  context: Context,
-  { ID, Node, Volumes: [name = ''] }: StartedOperation,
-  flags: MoveFlags,
-) {
-  const line = progressLine(context, flags);
-  const leave = (): void => {
-    line.clear();
-    printNote(`The move continues in the background. To cancel it: ${shoal} volume cancel ${name}`);
-    process.kill(process.pid, 'SIGINT');
-  };
-  process.once('SIGINT', leave);
-  await followOperation(context, name, ID, line, Node).finally(() => process.off('SIGINT', leave));
-}
-
 /** Moves a node's volumes, one group at a time, to nodes that the managers choose. Nothing is moved unless all of them can move. */
 export async function moveVolumesAway(context: Context, nodeId: string): Promise<void> {
   const staying = new Set<string>();
@@ -118,7 +101,7 @@ export async function moveVolumesAway(context: Context, nodeId: string): Promise
         const started = await startMove(context, name, { Node: target });
         for (const volume of started.Volumes) moved.add(volume);
         if (started.ID === '') continue;
-        await follow(context, started, {});
+        await followUntilInterrupted(context, 'move', started, {});
         printNote(`${subject(started)} now on node ${started.Node}.`);
         await services.requireRunning(started.Volumes, {});
       }

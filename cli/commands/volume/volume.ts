@@ -7,6 +7,7 @@ import { addHints } from '../docker-command-hints.ts';
 import { addExport, addImport } from './volume-archive.ts';
 import { addVolumeBackup } from './volume-backup.ts';
 import { addAssign, addRemove } from './volume-changes.ts';
+import { addCopy } from './volume-copy.ts';
 import { addInspect, addList } from './volume-list.ts';
 import { addMove } from './volume-move.ts';
 import { addUpdate } from './volume-update.ts';
@@ -25,12 +26,13 @@ export function addVolumeCommands(program: Command, context: Context): void {
   addUpdate(volume, context);
   addAssign(volume, context);
   addMove(volume, context);
+  addCopy(volume, context);
   addImport(volume, context);
   addExport(volume, context);
   addRemove(volume, context);
   addVolumeBackup(volume, context);
   addHints(volume, dockerVerbs, (verb) => `"docker volume ${verb}" is for this node's engine`);
   addHints(volume, {
-    rename: `a volume keeps its name. "${shoal} volume export OLD | ${shoal} volume import NEW -" copies its data to a new name`,
+    rename: `a volume keeps its name. "${shoal} volume copy OLD NEW" copies its data to a new name`,
   });
 }

@@ -71,14 +71,10 @@ export function knownVolumes(
   ];
 }
 
-/** `flags` are passed to the import command. */
-export function copyCommand(
-  { name, node, isRecorded, isMounted }: KnownVolume,
-  to: string,
-  flags: string,
-): string {
+/** `flags` are passed to `volume copy`. */
+export function copyCommand({ name, node, isRecorded }: KnownVolume, to: string, flags: string): string {
   const record = isRecorded ? '' : `${shoal} volume assign ${name} ${node} && `;
-  return `${record}${shoal} volume export ${isMounted ? '--stop ' : ''}${name} - | ${shoal} volume import ${flags} ${to} -`;
+  return `${record}${shoal} volume copy ${flags} ${name} ${to}`;
 }
 
 /** A volume that does not exist yet, with a note that lists its possible predecessors, the most likely first. */

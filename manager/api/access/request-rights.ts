@@ -55,6 +55,7 @@ export const requestRights: Readonly<Record<string, Right>> = {
   'POST /swarm/volumes/:name/assign': 'deploy',
   'POST /swarm/volumes/:name/move': 'deploy',
   'POST /swarm/volumes/:name/move/plan': 'deploy',
+  'POST /swarm/volumes/:name/copy': 'deploy',
   'POST /swarm/volumes/:name/update': 'deploy',
   'POST /swarm/volumes/:name/cancel': 'deploy',
   'POST /swarm/volumes/:name/import': 'deploy',

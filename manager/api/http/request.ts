@@ -32,6 +32,8 @@ export interface RequestScope {
   /** Returns a cluster that shows only what the caller may see, and that checks and records the caller's changes. */
   restrict(cluster: ManagedCluster): ManagedCluster;
   record(outcome: Pick<AuditRecord, 'Result' | 'Reason'>): void;
+  /** Records and throws the refusal, if there is one. */
+  require(refusal: string | undefined): void;
 }
 
 const scopes = new WeakMap<IncomingMessage, RequestScope>();

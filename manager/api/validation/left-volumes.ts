@@ -26,7 +26,7 @@ function leftVolumes(before: View, service: Service): string[] {
     const isNew =
       next?.isLocal && !volumeNamed(before, next.name) && nodesWithData(before, next.name).length === 0;
     const present = next ? `; it is now ${isNew ? 'the empty ' : ''}volume ${next.name}` : '';
-    const copy = `, or replace the data of ${next?.name} with \`${shoal} volume export --stop ${name} - | ${shoal} volume import --force ${next?.name} -\``;
+    const copy = `, or replace the data of ${next?.name} with \`${shoal} volume copy --force ${name} ${next?.name}\``;
     return `service ${service.Spec.Name}: ${Target} was mounted from ${volume.Path ?? `volume ${name}`}, which keeps its data on node ${ownerName(before, volume)}${present}. To continue with that data, mount ${volume.Path ?? name} again${isLocal && next?.isLocal ? copy : ''}`;
   });
 }

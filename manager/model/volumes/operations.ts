@@ -17,6 +17,7 @@ const operationKinds: readonly VolumeOperation['Kind'][] = [
   'move',
   'swap',
   'conversion',
+  'copy',
   'import',
   'export',
   'restore',
@@ -40,9 +41,10 @@ export function withOperation(volumes: readonly Volume[], Operation: VolumeOpera
 /** Returns the volume record as it is after its operation has ended. */
 export function withOutcome({ Operation, ...volume }: Volume, now: number, error?: string): Volume {
   if (!Operation) return volume;
-  const { ID, Kind } = Operation;
+  const { ID, Kind, PausedMs } = Operation;
   const EndedAt = new Date(now).toISOString();
-  if (error === undefined) return { ...volume, Outcome: { ID, Kind, EndedAt } };
+  if (error === undefined)
+    return { ...volume, Outcome: { ID, Kind, EndedAt, ...(PausedMs && { PausedMs }) } };
   const { sentence, output } = splitOutput(error);
   return { ...volume, Outcome: { ID, Kind, EndedAt, Error: sentence, ...(output && { Output: output }) } };
 }

@@ -117,10 +117,7 @@ class Steps {
     ].join(' ');
     const finish =
       options === undefined
-        ? [
-            `${shoal} volume export ${next} - | ${shoal} volume import --node ${node} ${name} -`,
-            `${shoal} volume rm ${next}`,
-          ]
+        ? [`${shoal} volume copy --node ${node} ${next} ${name}`, `${shoal} volume rm ${next}`]
         : [`${shoal} volume rm --node ${node} ${next}`];
     const path = hostPathOf(mount);
     // The job's record of the directory is missing on a network file system.

@@ -1,5 +1,5 @@
 /**
- * The steps that give volumes new data, for moves, imports and restores. A staging volume on the target is filled while the tasks
+ * The steps that give volumes new data, for moves, copies, imports and restores. A staging volume on the target is filled while the tasks
  * run. Then the tasks are stopped, one log entry changes owner and generation, and the target activates the data. A failure
  * before that entry leaves everything as it was. After that entry, nothing is rolled back automatically.
  */
@@ -26,7 +26,7 @@ const activationRetryMs = 1_000;
 /** `dataBytes` is the room that the data needs in a mirror. */
 export type SourceNeeds = Partial<StagingNeeds> & { readonly dataBytes?: number | undefined };
 
-/** The steps that differ between moves, imports and restores. Each function may be called again, even by another leader. */
+/** The steps that differ between moves, copies, imports and restores. Each function may be called again, even by another leader. */
 export interface DataSource {
   /** Checks preconditions before anything is copied. The resulting `freeBytes` covers only this volume, and is the default of `dataBytes`. */
   prepare?(volume: Volume): Promise<SourceNeeds>;

@@ -11,6 +11,7 @@ import { forward } from '../../../proto/bulk/forward.ts';
 import type { VolumeOperation } from '../../../proto/objects/volume.ts';
 import { ShoalError } from '../../../proto/runtime/errors.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
+import type { CopyOperation } from '../../../proto/volumes/operations.ts';
 import type { WatchedView } from '../../model/component-options.ts';
 import { volumesOfOperation } from '../../model/volumes/operations.ts';
 
@@ -40,11 +41,10 @@ export class TransferRelay {
       const operation = await this.#operationFor(String(hello.operation), nodeId);
       if (socket.destroyed) return;
       this.#closeWith(operation.ID, socket);
-      // In a conversion, one node sends and receives.
-      if (operation.Kind === 'conversion')
-        this.#pair(operation.ID, String(hello.id), `${socket.remotePort}`, socket);
-      else if (operation.Kind === 'move') this.#pair(operation.ID, String(hello.id), nodeId, socket);
-      else this.#passToClient(operation.ID, socket);
+      const [one, other] = nodesOf(operation);
+      if (other === undefined) return this.#passToClient(operation.ID, socket);
+      // If one node sends and receives, only the ports tell its two ends apart.
+      this.#pair(operation.ID, String(hello.id), one === other ? `${socket.remotePort}` : nodeId, socket);
     });
   }
 
@@ -108,5 +108,6 @@ export class TransferRelay {
 function nodesOf(operation: VolumeOperation & { Source?: string; Target?: string }): (string | undefined)[] {
   const { Kind, Source, Target } = operation;
   if (Kind === 'move' || Kind === 'conversion') return [Source, Target];
+  if (Kind === 'copy') return [(operation as CopyOperation).From.NodeID, Target];
   return Kind === 'import' ? [Target] : Kind === 'export' ? [Source] : [];
 }

@@ -63,7 +63,7 @@ export function directoryRemedy(view: View, directory: Volume): Remedy {
   const { Name, Labels } = directory.Spec;
   const name = Name.replace(/\.at-[0-9a-f]+$/, '');
   const key = name.replace(`${Labels[stackLabel]}_`, '');
-  const copy = `${shoal} volume export ${Name} - | ${shoal} volume import --node ${nodeReferenceById(view, directory.NodeID)} ${name} -`;
+  const copy = `${shoal} volume copy --node ${nodeReferenceById(view, directory.NodeID)} ${Name} ${name}`;
   const services = boundUsersOf(view, Name).map(({ service }) => service);
   if (services.some(({ Spec }) => !isOfProject(Spec.Labels))) {
     const names = services.map(({ Spec }) => Spec.Name).join(' ');

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { BackupQueue, backupHandlers } from '../../../agent/volumes/backup/backup.ts';
+import { Journal } from '../../../agent/volumes/backup/journal.ts';
 import type { VolumeContext } from '../../../agent/volumes/handler-types.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import type { Clock } from '../../../proto/runtime/runtime.ts';
@@ -25,12 +26,8 @@ describe('a backup whose directory is on a hung file share', () => {
 
   it('fails before it is queued, and does not delay the backup of another volume', async () => {
     const volumes = { inspect: async (name: string) => (name === 'hung' ? never() : undefined) };
-    const { backup } = backupHandlers({
-      volumes,
-      clock,
-      engine: {},
-      dataDir: '/none',
-    } as unknown as VolumeContext);
+    const context = { volumes, clock, engine: {}, dataDir: '/none' } as unknown as VolumeContext;
+    const { backup } = backupHandlers(context, new Journal(context));
     const call = { signal: new AbortController().signal, progress() {} };
     const save = (name: string) =>
       backup({ run: name, volumes: [{ name }] } as unknown as BackupRequest, call);

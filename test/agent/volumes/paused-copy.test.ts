@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { join } from 'node:path';
 import { measureDirectory } from '../../../agent/engine/docker/volume-directory.ts';
-import type { BackupContext } from '../../../agent/volumes/backup/journal.ts';
+import { type BackupContext, Journal } from '../../../agent/volumes/backup/journal.ts';
 import { completeWithPause, copyWhileRunning } from '../../../agent/volumes/backup/paused-copy.ts';
 import { realClock } from '../../../cli/runtime.ts';
 import { TestRepository } from '../../proto/backup/test-repository.ts';
@@ -44,6 +44,8 @@ describe('the last pass of a backup’s copy', () => {
     const writer = { id: 'c1', name: 'db', phase: 'ended', isWriter: true };
     return {
       clock: realClock,
+      signal: new AbortController().signal,
+      journal: new Journal({ dataDir: '/none', engine: {} } as BackupContext),
       volumes: { containersUsing: async () => [writer] },
       engine: { pauses: {}, inspect: async () => ({ finishedAt: exits.shift() }) },
     } as unknown as BackupContext;

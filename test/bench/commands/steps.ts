@@ -123,6 +123,8 @@ const volumeSteps = [
   ...onlyShoal('reads', 'volume snapshots $VOLUME', `backup snapshots ${target}`),
   ...onlyShoal('writes', `backup fetch ${target} out/fetched`),
   ...onlyShoal('containers', 'volume restore --force $VOLUME', 'volume move $VOLUME h2'),
+  ...onlyShoal('containers', 'volume copy --node h1 $VOLUME $VOLUME-copy'),
+  ...onlyShoal('writes', 'volume rm $VOLUME-copy # copied'),
   ...onlyShoal('containers', 'node drain --wait --move-volumes h2'),
   ...onlyShoal('writes', 'node update --availability active h2 # active'),
   ...onlyShoal('containers', 'volume assign --empty $VOLUME h2', 'service rm store # volume'),

@@ -82,7 +82,7 @@ describe('shoal compose: renamed and removed data', function () {
     write('second', 'store', ['./data:/data', '/anonymous']);
     assert.match(
       await compose('second', 'up -d --remove-orphans'),
-      /second_store\.anonymous\.1 starts empty.*export --stop second_db\.anonymous\.1 - \| shoal volume import --force second_store\.anonymous\.1 -/,
+      /second_store\.anonymous\.1 starts empty.*volume copy --force second_db\.anonymous\.1 second_store\.anonymous\.1`/,
     );
     assert.match(
       (await manager.shoal('volume', 'ls')).stderr,

@@ -150,9 +150,7 @@ async function renameService(operator: Operator, store: Store): Promise<void> {
   // The volume's name contains the service's name, so a renamed service would start with an empty volume, as it does with Compose.
   await up(operator, next, { flags: `${flags} --scale ${service}=0` });
   const volume = `${projectName}_${service}.data.1`;
-  await operator.run(
-    `shoal volume export ${store.volume} - | shoal volume import --node ${store.host} ${volume} -`,
-  );
+  await operator.run(`shoal volume copy --node ${store.host} ${store.volume} ${volume}`);
   await operator.run(`shoal volume rm ${store.volume}`);
   const withoutPast = withStores(operator.model, [store], () => ({ volume, snapshots: [], outdatedOn: [] }));
   operator.model = { ...withoutPast, deployments: [] };

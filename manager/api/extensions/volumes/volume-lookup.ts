@@ -62,13 +62,10 @@ export function requireNamedDirectories(
   otherwise = '',
 ): void {
   const scope = scopeOf(request);
-  const Reason = names
+  const refusal = names
     .map((name) => missingGrant(scope.caller, `volume ${name}`, directoryNeeds(name)))
     .find(Boolean);
-  if (Reason && scope.caller.Role !== 'admin') {
-    scope.record({ Result: 'refused', Reason });
-    throw new ShoalError('permission-denied', Reason);
-  }
+  if (scope.caller.Role !== 'admin') scope.require(refusal);
   const stranger = named.find((name) => !names.includes(name));
   if (stranger !== undefined)
     throw new ShoalError(

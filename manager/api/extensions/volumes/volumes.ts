@@ -31,6 +31,7 @@ import { addBackupUploadHandlers } from './backup-upload.ts';
 import { addVolumeBackupHandlers } from './backups.ts';
 import { addConversionHandlers } from './conversions.ts';
 import { addCopyHandlers } from './copies.ts';
+import { addCopyingHandlers } from './copying.ts';
 import { addHostPathHandlers } from './host-paths.ts';
 import { addImageVolumeHandlers } from './image-volumes.ts';
 import { addMoveHandlers } from './moves.ts';
@@ -45,6 +46,7 @@ const groups = [
   addRemovalHandlers,
   addCopyHandlers,
   addMoveHandlers,
+  addCopyingHandlers,
   addConversionHandlers,
   addVolumeBackupHandlers,
   addBackupUploadHandlers,

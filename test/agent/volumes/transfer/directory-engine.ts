@@ -6,7 +6,7 @@ import {
   readMarker,
   writeMarker,
 } from '../../../../agent/engine/docker/volume-directory.ts';
-import type { Engine, FileOwner } from '../../../../agent/engine/engine.ts';
+import type { Engine, EnginePauses, FileOwner } from '../../../../agent/engine/engine.ts';
 import type {
   EngineVolume,
   EngineVolumes,
@@ -24,6 +24,10 @@ export class DirectoryEngine implements EngineVolumes {
   containers: (volume: string) => VolumeContainer[] = () => [];
   /** Called before each change; it may throw. */
   beforeChange: () => void = () => {};
+  /** The IDs of the containers that are paused now. */
+  readonly paused = new Set<string>();
+  /** Called when a pause has begun. */
+  onPause: () => void = () => {};
   readonly #labels = new Map<string, Labels>();
 
   constructor(root: string) {
@@ -35,7 +39,27 @@ export class DirectoryEngine implements EngineVolumes {
   get engine(): Engine {
     const describe = async () => ({ remappedRoot: this.remappedRoot });
     const pull = async (image: string) => void this.pulled.push(image);
-    return { volumes: this, describe, pull, remove: async () => {} } as unknown as Engine;
+    const containers = { pauses: this.#pauses(), inspect: async () => ({}), remove: async () => {} };
+    return { volumes: this, describe, pull, ...containers } as unknown as Engine;
+  }
+
+  #pauses(): EnginePauses {
+    const resume = async (ids: readonly string[]) => {
+      for (const id of ids) this.paused.delete(id);
+    };
+    const pause: EnginePauses['pause'] = async (ids, limitMs) => {
+      for (const id of ids) this.paused.add(id);
+      const { promise, resolve } = Promise.withResolvers<boolean>();
+      const deadline = setTimeout(() => resolve(false), limitMs);
+      const ended = promise.then(async (isInTime) => {
+        clearTimeout(deadline);
+        await resume(ids);
+        return { isInTime, pausedMs: 100 };
+      });
+      this.onPause();
+      return { end: () => resolve(true), ended };
+    };
+    return { pause, resume, isPaused: async (id) => this.paused.has(id) };
   }
 
   names(): string[] {

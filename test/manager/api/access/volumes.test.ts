@@ -43,6 +43,27 @@ describe('access: volumes', () => {
     await succeeds(shop.post('/swarm/volumes/shop_data/cancel'));
   });
 
+  it('a copy needs the stacks of both volumes, and a refusal doesn’t show whether the other volume exists', async () => {
+    const copy = (client: TestApi, from: string, To: string) =>
+      client.post(`/swarm/volumes/${from}/copy`, { To, Force: true });
+    const previews = await stacks.user({ Name: 'previews', Stacks: ['shop-pr-*'] });
+    cluster.record('shop-pr-1_data', 'h1', 'shop-pr-1');
+    for (const from of ['shop_data', cluster.volume('shop_data').ID])
+      assert.equal((await copy(previews, from, 'shop-pr-2_data')).status, 403);
+    const refusals = [];
+    for (const to of ['shop_data', 'shop_none']) {
+      const { status, text } = await copy(previews, 'shop-pr-1_data', to);
+      refusals.push(`${status} ${text.replace(to, 'NAME')}`);
+    }
+    assert.match(refusals[0]!, /^403 /);
+    assert.equal(refusals[1], refusals[0]);
+    assert.equal((await copy(previews, 'shop-pr-1_data', cluster.volume('shop_data').ID)).status, 403);
+    const viewer = await stacks.user({ Name: 'eve', Role: 'view' });
+    assert.equal((await copy(viewer, 'shop_data', 'shop_new')).status, 403);
+    await succeeds(copy(previews, 'shop-pr-1_data', 'shop-pr-2_data'));
+    assert.deepEqual(await names(previews), ['shop-pr-1_data', 'shop-pr-2_data']);
+  });
+
   it('only a user of the volume’s stack can convert it, and a refusal names no other stack’s service', async () => {
     cluster.installDrbd('h1', 'h2');
     const convert = (client: TestApi, name: string) =>

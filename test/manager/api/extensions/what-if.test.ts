@@ -230,7 +230,7 @@ describe('api: what-if', () => {
       assert.deepEqual([Outcome, ...Obstacles.map(({ Cause }) => Cause)], ['down', 'directory']);
       assert.match(
         Obstacles[0]!.Advice[0]!.Command!,
-        /export misc_srv-media\.at-\w+ - \| shoal volume import/,
+        /volume copy --node \S+ misc_srv-media\.at-\w+ misc_srv-media/,
       );
     });
 

@@ -322,8 +322,10 @@ export class TransferCluster {
   }
 
   #write({ ID, NodeID }: Task): void {
+    const { engine } = this.nodes.find(({ id }) => id === NodeID)!;
+    if (engine.paused.has(`db.1.${ID}`)) return;
     const line = `${ID} ${this.#log.length}\n`;
-    appendFileSync(this.nodes.find(({ id }) => id === NodeID)!.engine.path('data', 'log'), line);
+    appendFileSync(engine.path('data', 'log'), line);
     this.#log += line;
   }
 
@@ -332,9 +334,9 @@ export class TransferCluster {
   }
 
   /** Resolves when the operation ends, with its error if it failed. */
-  async ended(): Promise<string | undefined> {
-    await waitFor(() => !this.volume.Operation, patienceMs, 'the end of the operation');
-    return this.volume.Outcome?.Error;
+  async ended(name = 'data'): Promise<string | undefined> {
+    await waitFor(() => !this.world.volume(name)!.Operation, patienceMs, 'the end of the operation');
+    return this.world.volume(name)!.Outcome?.Error;
   }
 
   /** Waits until the task runs on `owner`, and no other node has the volume or a staging volume. */

@@ -247,7 +247,7 @@ describe('the advice for a replicated volume', () => {
     assert.equal(world.copies(), "n1, n2 (can't take over)");
     assert.match(
       plain(world.problems()),
-      /: shoal service stop media && shoal volume export srv-media.at-0123abcd - \| shoal volume import --node n1 srv-media - && shoal service update --mount-add source=srv-media,\S+ --volume-copies 2 media && shoal service start media$/m,
+      /: shoal service stop media && shoal volume copy --node n1 srv-media.at-0123abcd srv-media && shoal service update --mount-add source=srv-media,\S+ --volume-copies 2 media && shoal service start media$/m,
     );
   });
 

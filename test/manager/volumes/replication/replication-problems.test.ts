@@ -90,7 +90,7 @@ describe('problems of replicated volumes', () => {
         service: { Labels: { ...service.Labels, [projectServiceLabel]: 'db' } },
         volume: { Path: '/srv/data' },
       },
-      /directory \/srv\/data of the host can't be replicated.*\n.*: shoal compose down && shoal volume export data - \| shoal volume import/,
+      /directory \/srv\/data of the host can't be replicated.*\n.*: shoal compose down && shoal volume copy --node \S+ data /,
     ],
     [
       'a service without a restart policy',

@@ -130,7 +130,7 @@ describe('API: leftover copies of volumes', function () {
     const updated = await succeeds(cluster.api.post(`/services/db/update?version=${await version()}`, spec));
     assert.match(
       updated.json.Warnings.join(),
-      /\/data was mounted from volume data, which keeps its data on node h1; it is now the empty volume next.*export --stop data - \| shoal volume import --force next -/,
+      /\/data was mounted from volume data, which keeps its data on node h1; it is now the empty volume next.*volume copy --force data next/,
     );
     cluster.record('next', 'h2');
     const back = await succeeds(
