@@ -137,7 +137,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/random-parts': { seconds: 1 },
   'lab/compose/random-releases': { seconds: 210 },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },
-  'lab/compose/tutorial': { seconds: 100 },
+  'lab/compose/tutorial': { seconds: 150 },
   'lab/dashboard/dashboard': { seconds: 70, isCampaign: true },
   'lab/debian/debian-13': { seconds: 330, needsQuiet: true, isCampaign: true },
   'lab/debian/doctor-firewalls': { seconds: 176, isCampaign: true },

@@ -12,6 +12,7 @@ import { realImage } from '../images/real-images.ts';
 import { Lab, repositoryRoot, waitFor } from '../lab.ts';
 import { safety } from '../safety.ts';
 import { documentedTarget } from '../volumes/documented-commands.ts';
+import { stagingTests } from './staging.ts';
 
 describe('lab: the tutorial’s application', function () {
   this.bail(true);
@@ -49,7 +50,7 @@ describe('lab: the tutorial’s application', function () {
     [sshHost] = await Promise.all([
       laptop.authorizeAt(lab.host(1)),
       realImage('postgres').then((path) => lab.script('image', 'postgres:17', path)),
-      formCluster({ hosts: lab.hosts.slice(0, 2) }, 1),
+      formCluster({ hosts: lab.hosts.slice(0, 2) }, 1, { flags: ['--host', 'tcp://0.0.0.0:2376'] }),
     ]);
     await lab.allow(80);
     await lab.setName('shop.example.com', lab.host(1).address, lab.host(2).address);
@@ -69,4 +70,7 @@ describe('lab: the tutorial’s application', function () {
     await follow('Without a bucket', 1);
     assert.match(await shell('shoal volume ls'), /^shop_db +h1 /m);
   });
+
+  describe('staging and previews', () =>
+    stagingTests(() => ({ lab, folder: join(laptop.home, 'shop'), shell })));
 });
