@@ -283,13 +283,13 @@ describeWithEachHaproxy('a route with the option auth', (started, isNewer) => {
     await restore();
   });
 
-  it('answers 503 when the service is too slow', async function () {
-    // The timeout is HAProxy's own, so one version is enough.
-    if (isNewer || !process.env.SHOAL_ALL_TESTS) return this.skip();
-    this.timeout(60_000);
-    assert.equal((await node.request('a.test', as('silent', '/silent'))).status, 503);
-    assert.match((await logged('/silent')).Reason, /did not answer in 10 s/);
-  });
+  // The timeout is HAProxy's own, so one version is enough.
+  if (!isNewer && process.env.SHOAL_ALL_TESTS)
+    it('answers 503 when the service is too slow', async function () {
+      this.timeout(60_000);
+      assert.equal((await node.request('a.test', as('silent', '/silent'))).status, 503);
+      assert.match((await logged('/silent')).Reason, /did not answer in 10 s/);
+    });
 
   it('fails no request while the service is replaced and HAProxy reloads, and lets old workers exit', async function () {
     this.timeout(60_000);
