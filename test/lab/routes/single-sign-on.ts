@@ -18,7 +18,8 @@ const site = 'http://app.test';
 
 const oauth2Proxy = {
   image: 'busybox:lab',
-  volumes: [`${join(condaPrograms, 'oauth2-proxy')}:/oauth2-proxy:ro`],
+  // It loads no library, but still needs the dynamic loader to start.
+  volumes: [`${join(condaPrograms, 'oauth2-proxy')}:/oauth2-proxy:ro`, '/lib:/lib:ro', '/lib64:/lib64:ro'],
   command: [
     ...['/oauth2-proxy', '--http-address=0.0.0.0:4180', '--upstream=static://202', '--reverse-proxy'],
     ...['--set-xauthrequest', '--skip-provider-button', '--email-domain=*', '--prompt=login'],
