@@ -5,11 +5,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Task } from '../../../proto/objects/objects.ts';
 import { condaPrograms } from '../../conda-programs.ts';
 import { clientOf } from '../../lab/cluster.ts';
+import { waitFor } from '../../lab/lab.ts';
 import { type BenchOptions, isTiny, sized } from '../bench-options.ts';
 import { usageOf } from '../host-usage.ts';
 import type { Side } from '../measured-cluster.ts';
 import type { Metric } from '../report.ts';
-import type { RoutedCluster } from './routed-cluster.ts';
+import { boundMs, type RoutedCluster } from './routed-cluster.ts';
 
 export const traefik = join(condaPrograms, 'traefik');
 const proxies = {
@@ -21,27 +22,75 @@ const connections = 32;
 const defaultRuns = 7;
 const accessLog = 'traefik-access.log';
 
-/** The command of each load, and the patterns that read its report. `prefix` begins the names of its metrics. */
-const loads = [
+/** The command of each client, and the patterns that read its report. */
+const wrk = {
+  command: ['wrk', '-t1', `-c${connections}`, `-d${seconds}s`, '--timeout=10s'],
+  requests: /(\d+) requests in/,
+  rate: /Requests\/sec:\s*([\d.]+)/,
+  failure: /Socket errors|Non-2xx/,
+};
+// As many requests are in progress as with wrk, but each connection carries four of them.
+const h2load = {
+  command: ['h2load', '-t1', `-c${connections / 4}`, '-m4', `-D${seconds}`],
+  requests: /(\d+) succeeded/,
+  rate: /([\d.]+) req\/s/,
+  failure: /[1-9]\d* (failed|errored|timeout|[345]xx)|Application protocol: (?!h2)/,
+};
+
+/** An option of a route, and Traefik's middleware for the same job. */
+interface Option {
+  readonly ours: string;
+  /** `task` is the URL of one of the tasks. */
+  readonly peer: (task: string) => object;
+  /** The load sends this header. The answer to a request with and without it shows that the option works. */
+  readonly header: string;
+  readonly withHeader: RegExp;
+  readonly withoutHeader: RegExp;
+}
+
+interface Load {
+  /** Begins the names of the load's metrics, and its host name. */
+  readonly prefix: string;
+  readonly client: typeof wrk;
+  readonly path: string;
+  readonly leastRatio: number;
+  readonly targetRatio: number;
+  readonly option?: Option;
+}
+
+/** The loads without an option come first, while no route has one. */
+const loads: readonly Load[] = [
+  { prefix: '', client: wrk, path: '/', leastRatio: 1, targetRatio: 1.5 },
+  { prefix: 'http2-', client: h2load, path: '/', leastRatio: 1.25, targetRatio: 1.5 },
   {
-    prefix: '',
+    prefix: 'compress-',
+    client: wrk,
+    path: '/page',
     leastRatio: 1,
-    command: ['wrk', '-t1', `-c${connections}`, `-d${seconds}s`, '--timeout=10s'],
-    requests: /(\d+) requests in/,
-    rate: /Requests\/sec:\s*([\d.]+)/,
-    failure: /Socket errors|Non-2xx/,
+    targetRatio: 2,
+    option: {
+      ours: 'compress',
+      peer: () => ({ compress: {} }),
+      header: 'Accept-Encoding: gzip',
+      withHeader: /^content-encoding: gzip/im,
+      withoutHeader: /^content-length/im,
+    },
   },
   {
-    // As many requests are in progress as with wrk, but each connection carries four of them.
-    prefix: 'http2-',
-    leastRatio: 1.25,
-    command: ['h2load', '-t1', `-c${connections / 4}`, '-m4', `-D${seconds}`],
-    requests: /(\d+) succeeded/,
-    rate: /([\d.]+) req\/s/,
-    failure: /[1-9]\d* (failed|errored|timeout|[345]xx)|Application protocol: (?!h2)/,
+    prefix: 'auth-',
+    client: wrk,
+    path: '/',
+    leastRatio: 0.5,
+    targetRatio: 1,
+    option: {
+      ours: 'auth=web:80/check',
+      peer: (task) => ({ forwardAuth: { address: `${task}/check`, authResponseHeaders: ['Remote-User'] } }),
+      header: 'Cookie: session=1',
+      withHeader: /^HTTP\S+ 200/,
+      withoutHeader: /^HTTP\S+ 401/,
+    },
   },
-] as const;
-type Load = (typeof loads)[number];
+];
 
 interface Sample {
   readonly perSecond: number;
@@ -57,13 +106,43 @@ export async function measureLoad(
   options: BenchOptions,
 ): Promise<Metric[]> {
   const { withPeer } = options;
-  await cluster.lab.setName(host, cluster.first.address);
   const traefikPid = withPeer ? await startTraefik(cluster, host) : undefined;
   const sides: Side[] = withPeer ? ['ours', 'peer'] : ['ours'];
   const metrics: Metric[] = [];
-  for (const kind of loads) metrics.push(...(await compare(cluster, host, kind, sides, options)));
+  for (const kind of loads) {
+    const name = kind.option ? kind.prefix + host : host;
+    await cluster.lab.setName(name, cluster.first.address);
+    if (kind.option) {
+      await cluster.routeWith(name, kind.option.ours);
+      for (const side of sides) await waitForOption(cluster, urlOf(name, kind, side), kind.option);
+    }
+    metrics.push(...(await compare(cluster, name, kind, sides, options)));
+  }
   if (traefikPid) await cluster.first.exec('kill', traefikPid);
   return metrics;
+}
+
+const urlOf = (host: string, { path }: Load, side: Side) => `https://${host}:${proxies[side].port}${path}`;
+
+async function waitForOption(cluster: RoutedCluster, url: string, option: Option): Promise<void> {
+  const curl = [
+    'curl',
+    '-sS',
+    '--noproxy',
+    '*',
+    '--cacert',
+    cluster.certificateFile,
+    '-D-',
+    '-o/dev/null',
+    url,
+  ];
+  await waitFor(
+    `${option.ours} to work at ${url}`,
+    boundMs,
+    async () =>
+      option.withHeader.test(await cluster.onSwitch(...curl, '-H', option.header)) &&
+      option.withoutHeader.test(await cluster.onSwitch(...curl)),
+  );
 }
 
 async function compare(
@@ -81,7 +160,7 @@ async function compare(
       if (run > 0) samples[side].push(sample);
       const [rate, micros, megabytes] = [sample.perSecond, sample.cpuMicros, sample.resident].map(Math.round);
       progress(
-        `${kind.command[0]}, run ${run}, ${side}: ${rate} requests/s, ${micros} µs of CPU time each, ${megabytes} MB`,
+        `${kind.prefix}requests, run ${run}, ${side}: ${rate} requests/s, ${micros} µs of CPU time each, ${megabytes} MB`,
       );
     }
   }
@@ -95,7 +174,7 @@ async function compare(
     {
       ...metric('requests', '1/s', 'perSecond'),
       limit: { kind: 'ratio-least', atLeast: kind.leastRatio },
-      target: { kind: 'ratio-least', atLeast: 1.5 },
+      target: { kind: 'ratio-least', atLeast: kind.targetRatio },
     },
     metric('cpu-per-request', 'µs', 'cpuMicros'),
     { ...metric('memory', 'MB', 'resident'), limit: { kind: 'ratio', atMost: 0.5 } },
@@ -104,24 +183,25 @@ async function compare(
 }
 
 async function load(cluster: RoutedCluster, host: string, kind: Load, side: Side): Promise<Sample> {
-  const { program, port } = proxies[side];
+  const { program } = proxies[side];
+  const { client, option } = kind;
   const usage = () => usageOf(cluster.first, program);
   const before = usage();
   const [report, { resident, anonymous }] = await Promise.all([
-    cluster.onSwitch(...kind.command, `https://${host}:${port}/`),
+    cluster.onSwitch(...client.command, ...(option ? ['-H', option.header] : []), urlOf(host, kind, side)),
     sleep(seconds * 900).then(usage),
   ]);
   const figure = (pattern: RegExp) => Number(pattern.exec(report)?.[1]);
-  const requests = figure(kind.requests);
+  const requests = figure(client.requests);
   // With --tiny, zero requests are accepted: on a busy machine, one second may not be enough for the TLS handshakes.
-  if (kind.failure.test(report) || !(requests > 0 || isTiny))
+  if (client.failure.test(report) || !(requests > 0 || isTiny))
     throw new Error(`requests to ${program} failed:\n${report}`);
   const cpuMicros = (1000 * (usage().cpuMs - before.cpuMs)) / Math.max(1, requests);
   if (side === 'peer' && requests > 0) {
     if (statSync(cluster.file(accessLog)).size === 0) throw new Error('Traefik wrote no access log');
     truncateSync(cluster.file(accessLog));
   }
-  return { perSecond: figure(kind.rate), cpuMicros, resident, anonymous };
+  return { perSecond: figure(client.rate), cpuMicros, resident, anonymous };
 }
 
 /** Starts Traefik and returns its pid. Like HAProxy, it logs each request and connects to tasks directly. */
@@ -131,10 +211,18 @@ async function startTraefik(cluster: RoutedCluster, host: string): Promise<strin
   const servers = (await clientOf(first).get<Task[]>('/tasks')).map(({ NetworksAttachments }) => ({
     url: `http://${NetworksAttachments![0]!.Addresses![0]!.split('/')[0]}`,
   }));
+  const routerOf = (name: string) => ({ rule: `Host(\`${name}\`)`, service: 'web', tls: {} });
   const http = {
-    routers: { web: { rule: `Host(\`${host}\`)`, service: 'web', tls: {} } },
+    routers: { web: routerOf(host) } as Record<string, object>,
+    middlewares: {} as Record<string, object>,
     services: { web: { loadBalancer: { servers } } },
   };
+  for (const { prefix, option } of loads) {
+    if (!option) continue;
+    const name = prefix + host;
+    http.middlewares[`${prefix}option`] = option.peer(servers[0]!.url);
+    http.routers[`${prefix}web`] = { ...routerOf(name), middlewares: [`${prefix}option`] };
+  }
   const file = cluster.file('traefik.yaml');
   writeFileSync(
     file,

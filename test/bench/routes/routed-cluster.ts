@@ -11,9 +11,13 @@ import { create, serviceOf, waitForRunning } from '../../lab/requests.ts';
 export const boundMs = 120_000;
 export const hostName = (name: string | number) => `route-${name}.lab.test`;
 
-/** The nginx configuration: no logging, keep-alive, and 1 kB responses that begin with the container's host name. */
+/** `/` has 1 kB that begin with the container's host name. `/page` is worth compressing, and `/check` admits requests with a cookie. */
 const server = `server { listen 80; access_log off; keepalive_requests 100000000;
-  location / { return 200 "$hostname ${'x'.repeat(1_000)}"; } }`;
+  location / { return 200 "$hostname ${'x'.repeat(1_000)}"; }
+  location = /page { root /srv; default_type text/html; }
+  location = /check { if ($http_cookie = "") { return 401; } add_header Remote-User alice; return 204; } }`;
+/** 11 kB of real text that never changes. */
+const pageFile = new URL('../../../../LICENSE', import.meta.url);
 
 export class RoutedCluster {
   readonly lab: Lab;
@@ -53,6 +57,7 @@ export class RoutedCluster {
     const pair = [certificateFile, keyFile].map((path) => readFileSync(path, 'utf8')).join('');
     await first.shoalWithInput(pair, 'secret', 'create', 'certificate', '-');
     await first.shoalWithInput(server, 'config', 'create', 'server', '-');
+    await first.shoalWithInput(readFileSync(pageFile, 'utf8'), 'config', 'create', 'page', '-');
   }
 
   /** Creates the service `web`, and resolves when its tasks run. */
@@ -62,6 +67,7 @@ export class RoutedCluster {
       'web',
       ...['--replicas', String(replicas), '--route', `${host}=80`, '--route-certificate', 'certificate'],
       ...['--config', 'source=server,target=/etc/nginx/conf.d/default.conf', '--hostname', '{{.Task.ID}}'],
+      ...['--config', 'source=page,target=/srv/page'],
       ...(this.lab.hosts.length > 1 ? ['--constraint', `node.hostname!=${this.first.name}`] : []),
       ...['--no-resolve-image', 'nginx:lab'],
     );
@@ -80,6 +86,11 @@ export class RoutedCluster {
 
   routeToWeb(hosts: readonly string[]): Promise<number> {
     return this.#updateWeb((spec) => routesTo(spec, hosts));
+  }
+
+  /** Gives `web` one route, which has an option. */
+  async routeWith(host: string, option: string): Promise<void> {
+    await this.#updateWeb(({ Labels }) => ({ Labels: { ...Labels, [routeLabel]: `${host}=80 ${option}` } }));
   }
 
   /** Updates `web`, and returns the Unix time in ms at which the request was sent. */
