@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { repositoryRoot } from './lab/lab.ts';
 
 export const condaPrograms = join(repositoryRoot, 'node_modules/.cache/shoal-conda/bin');
+export const condaPostgres = join(repositoryRoot, 'node_modules/.cache/shoal-conda-postgres');
 
 /** Whether a program is in `folder`, or else on the PATH. */
 export function isInstalled(program: string, folder?: string): boolean {

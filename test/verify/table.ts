@@ -100,6 +100,10 @@ export const table: readonly Row[] = [
   },
   { checks: ['cli/setup'], covers: clusterWith(setup) },
   { checks: ['lab/volumes'], covers: clusterWith(compose, dashboard, diagnosis, volumes) },
+  {
+    checks: ['lab/guides'],
+    covers: [...clusterWith(compose, diagnosis, images, routes, volumes), 'docs/guides'],
+  },
   { checks: ['lab/services/three-managers'], covers: projects },
   { checks: below('lab', 'degraded nat networks'), covers: clusterWith(compose, diagnosis, routes) },
   {

@@ -153,6 +153,10 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/docker/http-proxy': { seconds: 7 },
   'lab/docker/stock-worker': { seconds: 54 },
   'lab/docker/users': { seconds: 9 },
+  'lab/guides/guides': {
+    seconds: 145,
+    campaignTests: ['the earlier snapshots stay', 'while it is not mounted'],
+  },
   'lab/hosts/changed-addresses': { seconds: 60, isCampaign: true },
   'lab/hosts/changed-machines': { seconds: 67, hasSpeedLimits: true, isCampaign: true },
   'lab/hosts/firewall-diagnosis': { seconds: 120, isCampaign: true },

@@ -42,9 +42,7 @@ export class Workstation {
 
   static async on(lab: Lab, host: LabHost): Promise<Workstation> {
     await addUser(host);
-    const folder = join(homeOn(host), '.docker', 'cli-plugins');
-    mkdirSync(folder, { recursive: true });
-    for (const [name, program] of Object.entries(plugins)) symlinkSync(program, join(folder, name));
+    addPlugins(host);
     return new Workstation(lab, host);
   }
 
@@ -113,6 +111,13 @@ export class Workstation {
 
 export function homeOn(host: LabHost): string {
   return join(dirname(host.dataDir), 'home');
+}
+
+/** Gives the user's docker CLI on `host` Compose and buildx. */
+export function addPlugins(host: LabHost): void {
+  const folder = join(homeOn(host), '.docker', 'cli-plugins');
+  mkdirSync(folder, { recursive: true });
+  for (const [name, program] of Object.entries(plugins)) symlinkSync(program, join(folder, name));
 }
 
 function pathOn(host: LabHost): string {

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # shellcheck disable=SC2154,SC2034 # build.sh sets and reads these variables.
-# build-servers.sh NAME - makes a docker-archive with the tag NAME:lab for mariadb, rabbitmq or python, with the functions of build.sh.
+# build-servers.sh NAME - makes a docker-archive with the tag NAME:lab for mariadb, rabbitmq, python or postgres-18, with the functions of build.sh.
 # It prints the path of the result. Results are kept until this file or build.sh changes.
 set -euo pipefail
 server=${1:?usage: build-servers.sh NAME}
@@ -87,6 +87,23 @@ server_python() {
   # Debian compiles modules when it installs them. The archive resets the files' times, so the compiled files must not depend on those.
   chroot "$root" /usr/bin/python3 -m compileall -q --invalidation-mode unchecked-hash -x /test/ /usr/lib/python3{,.11}
   config='"Cmd":["python3"]'
+}
+
+# Replaces the programs of Debian's PostgreSQL image with conda-forge's. They keep their path, because they look for time zones there.
+server_postgres-18() {
+  local prefix program
+  prefix=$(readlink -f "$here/../../../node_modules/.cache/shoal-conda-postgres")
+  image_postgres
+  rm -r "$root"/usr/{lib,share}/postgresql
+  for program in "$prefix"/bin/{postgres,initdb,pg_ctl,psql,pg_isready,pg_dump,pg_dumpall,pgbench}; do
+    install -D "$program" "$root$program"
+    ln -sf "$program" "$root/usr/local/bin/"
+    add_libraries "$program"
+  done
+  cp -r --parents "$prefix"/lib/{plpgsql,dict_snowball}.so "$prefix"/share/{*.*,extension,timezonesets,tsearch_data,zoneinfo} "$root"
+  # The official image has had these paths since version 18.
+  environment=',"PGDATA=/var/lib/postgresql/18/docker","PGUSER=postgres"'
+  config+=',"Volumes":{"/var/lib/postgresql":{}}'
 }
 
 # build.sh caches a result under its argument, so the argument includes this file's hash. It tags the image with $name.

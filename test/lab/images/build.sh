@@ -51,7 +51,7 @@ add_busybox() {
 image_postgres() {
   unpack postgresql-15 postgresql-client-15
   local home=usr/lib/postgresql/15 program
-  for program in postgres initdb pg_ctl psql pg_isready pg_dump pgbench; do
+  for program in postgres initdb pg_ctl psql pg_isready pg_dump pg_dumpall pgbench; do
     install -D "$packages/$home/bin/$program" "$root/$home/bin/$program"
     ln -s "/$home/bin/$program" "$root/usr/local/bin/"
   done

@@ -1,7 +1,8 @@
 /**
  * Real programs as images, which build.sh and build-servers.sh make out of Debian's packages. Every image also has busybox.
  *
- * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql, pg_isready, pg_dump and pgbench.
+ * - postgres: port 5432, trusts the user postgres from everywhere, data in /var/lib/postgresql/data; has psql, pg_isready, pg_dump, pg_dumpall and pgbench.
+ * - postgres-18: the same with conda-forge's programs, and with its data below the volume /var/lib/postgresql.
  * - sqlite: has sqlite3.
  * - nginx: port 80, answers with its host name; /etc/nginx/conf.d/default.conf is the place for another server.
  * - redis: port 6379, data in /data; has redis-cli.
@@ -30,7 +31,7 @@ export function realImage(name: RealImageName): Promise<string> {
 }
 
 /** Like `realImage`, for the large images that few tests need. */
-export function serverImage(name: 'mariadb' | 'rabbitmq' | 'python'): Promise<string> {
+export function serverImage(name: 'mariadb' | 'rabbitmq' | 'python' | 'postgres-18'): Promise<string> {
   return build(name, 'build-servers.sh');
 }
 

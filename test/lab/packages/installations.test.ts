@@ -11,6 +11,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { describePackage } from '../../../cli/setup/package/debian-package.ts';
 import { bundle } from '../../../deploy/package/bundling.ts';
+import { blocksIn } from '../debian/documented-commands.ts';
 import { Lab, labMissing, newestEngineFolders, repositoryRoot, waitFor } from '../lab.ts';
 
 const run = promisify(execFile);
@@ -167,7 +168,8 @@ describe('lab: installations', () => {
       await shell('dpkg -i /shoal.deb; shoal info');
       await shell('systemctl disable --now shoald.socket shoald; dpkg -i /shoal.deb');
       assert.equal(await unit('ActiveState'), 'inactive');
-      await shell('systemctl enable shoald; dpkg --purge shoal');
+      const removal = blocksIn('docs/guides/leaving.md', 'Switch').at(-1)!.script;
+      await shell(`systemctl enable shoald\n${removal.replace('purge', 'purge --yes')}`);
       assert.equal(await shell('find /etc/systemd -name "shoald*"'), '');
     });
 
