@@ -62,7 +62,7 @@ function decide(context: ServiceContext, options: CronOptions): Reconciliation {
     const next = nextAt();
     return store(service, { Schedule: schedule, Runs: before?.Runs ?? [], ...(next && { NextAt: next }) });
   }
-  const runs = before.Runs.map((run) => withOutcome(context, run));
+  const runs = before.Runs.map((run) => withOutcome(context, options, run));
   const ended = runs.filter((run, index) => run !== before.Runs[index]);
   const { Missed: _, ...caughtUp } = before;
   const stored: CronState = ended.some(({ Outcome }) => Outcome === 'complete') ? caughtUp : before;
@@ -131,12 +131,20 @@ function markReplaced(run: CronRun, now: number): CronRun {
 }
 
 /** Adds the outcome to a run that has ended. Returns other runs unchanged. */
-function withOutcome(context: ServiceContext, run: CronRun): CronRun {
+function withOutcome(context: ServiceContext, { overlap }: CronOptions, run: CronRun): CronRun {
   if (run.Outcome !== 'running') return run;
   const { service, now, view } = context;
   const isPresent = run.Iteration === service.JobStatus?.JobIteration.Index;
   const Outcome = isPresent ? outcomeOfIteration(context) : outcomeOfEarlier(view, service, run);
-  return Outcome === 'running' ? run : { ...run, Outcome, EndedAt: now };
+  if (Outcome === 'running') return run;
+  // If runs can't overlap, only an update begins a run beside an unfinished one.
+  const isCutOff = Outcome === 'failed' && !isPresent && overlap !== 'allow';
+  return {
+    ...run,
+    Outcome,
+    EndedAt: now,
+    ...(isCutOff && { Reason: 'an update of the service has ended the run' }),
+  };
 }
 
 /** Returns the outcome of a run that is overlapped by a later run. The earlier run starts no more tasks, so only its existing tasks count. */

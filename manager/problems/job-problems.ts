@@ -32,11 +32,12 @@ function failedScheduledRuns(view: View, service: Service): Failure | undefined 
     last.Outcome === 'replaced'
       ? 'it had not ended when the next run began'
       : (last.Reason ?? task?.Status.Err);
-  const which = failed.length > 1 ? `last ${failed.length} scheduled runs` : 'last scheduled run';
+  const [which, beforeReason] =
+    failed.length > 1 ? [`last ${failed.length} runs`, '; the latest'] : ['last run', ''];
   return {
     kind: 'job-failed',
-    Cause: `its ${which} failed${reason ? `: ${reason}` : ''}`,
-    Advice: [logRemedy(service), runsRemedy(service)],
+    Cause: `its ${which} failed${reason ? `${beforeReason}: ${reason}` : ''}`,
+    Advice: [logRemedy(service), runsRemedy(service), runNowRemedy(service)],
     sinceMs: first.EndedAt ?? first.ScheduledAt,
     TaskID: task?.ID,
   };
@@ -86,5 +87,8 @@ function runsRemedy({ Spec }: Service): Remedy {
 }
 
 function runNowRemedy({ Spec }: Service): Remedy {
-  return { Text: 'to run it now', Command: `${shoal} service update --force ${Spec.Name}` };
+  return {
+    Text: 'a completed run ends this problem; to run it now',
+    Command: `${shoal} service update --force ${Spec.Name}`,
+  };
 }

@@ -101,7 +101,7 @@ const table = {
   'route.headers': list(
     '<name: value>',
     values.parseRouteHeaders,
-    'headers for the responses of the routes, one on each line or in each flag; a name without a value removes that header',
+    'all headers for the responses of the routes, one on each line or in each flag; they replace the earlier list, and a name without a value removes that header',
     '--route-header',
   ),
   'route.errorPage': optional(

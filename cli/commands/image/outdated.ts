@@ -28,7 +28,9 @@ const columns: Column<CheckedImage>[] = [
 export function addOutdated(image: Command, context: Context): void {
   const command = image
     .command('outdated')
-    .description('list the services whose tag now points to another image; exits with 1 if there are any');
+    .description(
+      'list the services whose tag now points to another image; exits with 1 if there are any, or else with 2 if a look-up failed',
+    );
   listOptions(command, { quiet: 'the names of outdated services' }).action(async (flags: ListOptions) => {
     const all = await waitingFor(
       'the registries',
@@ -44,5 +46,7 @@ export function addOutdated(image: Command, context: Context): void {
       `${counted(all.length, 'service')}: ${outdated.length} outdated, ${current} current, ${unchecked.length} not checked`,
     );
     if (outdated.length > 0) process.exitCode = 1;
+    // A script must not take a registry that it couldn't ask for a good answer.
+    else if (unchecked.some(({ HasFailed }) => HasFailed)) process.exitCode = 2;
   });
 }

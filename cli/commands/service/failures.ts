@@ -22,6 +22,8 @@ export function printFailures(
   if (failures.length === 0) return;
   process.stdout.write('\n');
   printList(failures, columns, (row) => row.TaskID, {});
+  if (failures.at(-1)!.Number - failures[0]!.Number >= failures.length)
+    print('The failures that this list skips were counted, but not kept.');
   const firsts = failures.filter(({ IsFirst }) => IsFirst).slice(-explainedSeries);
   const shown = withAllLines
     ? failures

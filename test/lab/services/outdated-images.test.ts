@@ -122,7 +122,8 @@ describe('lab: outdated images', () => {
   it('says that a login has expired, and checks again after the recommended command', async () => {
     const passwords = join(folder, 'htpasswd');
     writeFileSync(passwords, readFileSync(passwords, 'utf8').replace(/^user1:.*\n/, ''));
-    const listed = await shoal('image outdated');
+    const { status, stdout: listed } = await run('image outdated');
+    assert.equal(status, 2);
     assert.equal(listed.match(/not checked +the stored login was refused/g)?.length, 3);
     env = { DOCKER_CONFIG: registry.users[1]!.dockerConfig };
     await shoal(commandsIn(listed)[0]!);

@@ -129,7 +129,7 @@ describe('orchestrator: the time limit of a job', () => {
   it('fails a scheduled run, and the next one starts on time', () => {
     const job = new Job({ ...limit, ...schedule }).hang(15);
     assert.deepEqual([job.runs(), job.live()], [[`failed: ${exceeded}`], []]);
-    assert.deepEqual(job.problems(), [`job-failed: its last scheduled run failed: ${exceeded}`]);
+    assert.deepEqual(job.problems(), [`job-failed: its last run failed: ${exceeded}`]);
     job.hang(5).world.run();
     assert.deepEqual([job.runs(), job.problems()], [[`failed: ${exceeded}`, 'complete'], []]);
   });
@@ -148,10 +148,13 @@ describe('orchestrator: a scheduled run', () => {
   it('that a user ends has failed, and the schedule continues', () => {
     const job = new Job(schedule, { ReplicatedJob: { TotalCompletions: 3 } }).hang(11).change(endRunsChanges);
     assert.deepEqual([job.hang(8).runs(), job.live()], [['failed: a user has killed the run'], []]);
-    assert.deepEqual(job.problems(), [
-      'job-failed: its last scheduled run failed: a user has killed the run',
-    ]);
+    assert.deepEqual(job.problems(), ['job-failed: its last run failed: a user has killed the run']);
     assert.equal(job.hang(1).live().length, 1);
+  });
+
+  it('that an update ends says so', () => {
+    const job = new Job(schedule).hang(11).force().hang(1);
+    assert.deepEqual(job.runs(), ['failed: an update of the service has ended the run', 'running']);
   });
 
   it('can’t be ended while a manager of the previous release could start it again', () => {

@@ -457,7 +457,7 @@ describe('the list of problems', () => {
     const { Kind, Cause, Since } = scene.only();
     assert.deepEqual(
       [Kind, Cause],
-      ['job-failed', 'its last 2 scheduled runs failed: task: non-zero exit (2)'],
+      ['job-failed', 'its last 2 runs failed; the latest: task: non-zero exit (2)'],
     );
     assert.equal(world.now - Date.parse(Since), 10 * minute);
     world.pass(10 * minute).run();
