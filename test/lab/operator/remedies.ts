@@ -47,7 +47,7 @@ function effectOf(command: string, model: Model, result: Result, copyOf: (store:
       return withData(
         (store.snapshots.find(({ id }) => words.includes(id)) ?? lastSnapshot(store))?.contents,
       );
-    case 'export':
+    case 'copy':
       return withData(copyOf(store));
     case 'assign': {
       const assigned = withData(words.includes('--empty') ? [] : copyOf(store));
