@@ -34,12 +34,18 @@ const withheldHeaders = [
 /** Some servers read an underscore or a dot as a hyphen. */
 export const forgedUserRule = `http-request del-header '^(${userHeaders.replaceAll('-', '[^a-z0-9]')})' -m reg`;
 
-/** HAProxy goes on after an error in Lua, so the request counts as refused until the script says otherwise. */
+/**
+ * HAProxy goes on after an error in Lua, so the request counts as refused until the script says otherwise. A Lua service sends the refusal. After a
+ * `return` to a client that has left meanwhile, HAProxy 2.6 would keep the connection for an hour if the route compresses.
+ */
 export function questionRules({ backend, host, path }: AuthQuestion): string[] {
+  const isRefused = '{ var(txn.reason) -m beg auth }';
   return [
     'http-request set-var(txn.reason) str(auth)',
     `http-request lua.auth ${backend} ${host} '${path}'`,
-    'http-request return status 503 default-errorfiles if { var(txn.reason) -m found }',
+    `http-request del-header expect if ${isRefused}`,
+    `http-request use-service lua.refuse if ${isRefused}`,
+    `http-response return status 503 default-errorfiles if ${isRefused} !{ var(txn.reason) -m str auth-refused }`,
   ];
 }
 
@@ -167,13 +173,6 @@ local function ask(question)
   end
 end
 
-local function refuse(txn, answer)
-  local reply = txn:reply({status = answer.status, body = answer.body})
-  for _, header in ipairs(answer.headers) do reply:add_header(header[1], header[2]) end
-  txn:set_var('txn.reason', 'auth-refused')
-  txn:done(reply)
-end
-
 local function admit(txn, answer)
   local cookies, bytes = 0, 0
   for _, header in ipairs(answer.headers) do
@@ -198,6 +197,16 @@ core.register_action('auth', {'http-req'}, function(txn, backend, host, path)
   elseif answer.status // 100 == 2 then
     admit(txn, answer)
   else
-    refuse(txn, answer)
+    txn:set_priv(answer)
+    txn:set_var('txn.reason', 'auth-refused')
   end
-end, 3)`;
+end, 3)
+
+core.register_service('refuse', 'http', function(applet)
+  local answer = applet:get_priv() or {status = 503, headers = {}, body = ''}
+  applet:set_status(answer.status)
+  for _, header in ipairs(answer.headers) do applet:add_header(header[1], header[2]) end
+  applet:add_header('content-length', #answer.body)
+  applet:start_response()
+  applet:send(answer.body)
+end)`;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import http from 'node:http';
 import http2 from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { WebSocket } from 'ws';
 import type { OverlayService } from '../../../proto/generated/shoal/v1/OverlayService.ts';
@@ -14,6 +14,7 @@ import { endpoint, service, waiting } from './states.ts';
 
 const longCookies = ['a', 'b', 'c'].map((name) => `${name}=${name.repeat(4_000)}; Path=/`);
 const longPage = '0123456789'.repeat(10_000);
+const unanswered: http.ServerResponse[] = [];
 
 /** The answers of the authentication service, by the request's cookie. */
 const answers: Record<string, (response: http.ServerResponse) => unknown> = {
@@ -41,7 +42,7 @@ const answers: Record<string, (response: http.ServerResponse) => unknown> = {
   crumbs: (response) =>
     response.writeHead(200, { 'Set-Cookie': Array(authLimits.cookies + 1).fill('a=b') }).end(),
   huge: (response) => response.writeHead(200, { 'Remote-Groups': 'g'.repeat(authLimits.headerBytes) }).end(),
-  silent: () => {},
+  silent: (response) => unanswered.push(response),
 };
 
 /** A task of the authentication service. */
@@ -91,7 +92,7 @@ describeWithEachHaproxy('a route with the option auth', (started, isNewer) => {
   const applications = () => [
     inStack(
       'shop',
-      `a.test=PORT auth=sso:${port}/verify?x=%2F&y=1`,
+      `a.test=PORT compress auth=sso:${port}/verify?x=%2F&y=1`,
       'a.test/hook=PORT public',
       `b.test/app=PORT strip-prefix auth=sso:${port}`,
     ),
@@ -252,6 +253,28 @@ describeWithEachHaproxy('a route with the option auth', (started, isNewer) => {
     assert.equal(String(await once(socket, 'message').then(([data]) => data)), 'hello');
     socket.terminate();
     assert.deepEqual(response.headers['set-cookie'], longCookies);
+  });
+
+  it('refuses a large POST', async () => {
+    const headers = { host: 'a.test', cookie: 'basic', expect: '100-continue', 'content-length': 5_000_000 };
+    const request = http.request({ host: '127.0.0.1', port: node.httpPort, method: 'POST', headers });
+    request.on('continue', () => request.destroy(new Error('the client was asked for its body')));
+    const [response] = await once(request, 'response');
+    assert.deepEqual([response.statusCode, await text(response)], [401, 'who?']);
+    request.destroy();
+  });
+
+  it('forgets a client that resets its connection while the service is asked', async () => {
+    const asked = first.questions.length;
+    const client = connect(node.httpPort, '127.0.0.1');
+    client.write('GET /left HTTP/1.1\r\nHost: a.test\r\nCookie: silent\r\n\r\n');
+    await until(() => first.questions.length > asked);
+    client.resetAndDestroy();
+    // HAProxy has seen the reset when it has served a later request.
+    await node.request('a.test', as('ann'));
+    unanswered.pop()!.writeHead(403).end();
+    // HAProxy logs a request when it frees it.
+    assert.match((await logged('/left')).Reason, /authentication service/);
   });
 
   it('keeps its connections to the service', async () => {
