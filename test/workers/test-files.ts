@@ -33,6 +33,7 @@ export interface TestFile {
 /** The keys are paths from `test`, without `.test.ts`. */
 export const testFiles: Readonly<Record<string, TestFile>> = {
   'agent/network/data-plane': { seconds: 27, isLong: true },
+  'agent/routes/auth': { seconds: 25, isLong: true },
   'agent/routes/changes': { seconds: 41, isLong: true },
   'agent/routes/failing-tasks': { seconds: 50, isLong: true },
   'agent/routes/limits': { seconds: 25, isLong: true, isCampaign: true },
@@ -241,7 +242,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/routes/limits': { seconds: 60, needsQuiet: true, isCampaign: true },
   'lab/routes/many-replacements': { seconds: 116, hasSpeedLimits: true, isCampaign: true },
   'lab/routes/routes': {
-    seconds: 200,
+    seconds: 230,
     hasSpeedLimits: true,
     campaignTests: ['a DNS hook', 'of a gRPC service', 'long requests', 'another proxy'],
   },

@@ -328,7 +328,8 @@ describe('api: routes of services', () => {
 
     it('can’t be overridden by a user of another stack, who may keep what an admin has set', async () => {
       const user = await limitedUser('shop');
-      const refusal = /may not change allow, passwords, auth or public of the route a\.example\.com\/admin\/api/;
+      const refusal =
+        /may not change allow, passwords, auth or public of the route a\.example\.com\/admin\/api/;
       await secret('shop_mine', hashes, 'shop');
       for (const options of ['public', 'allow=0.0.0.0/0', 'passwords=mine'])
         await refused(update(lower(options), user), refusal);
