@@ -39,22 +39,26 @@ export const forgedUserRule = `http-request del-header '^(${userHeaders.replaceA
  * `return` to a client that has left meanwhile, HAProxy 2.6 would keep the connection for an hour if the route compresses.
  */
 export function questionRules({ backend, host, path }: AuthQuestion): string[] {
-  const isRefused = '{ var(txn.reason) -m beg auth }';
   return [
+    'acl is_refused var(txn.reason) -m beg auth',
     'http-request set-var(txn.reason) str(auth)',
     `http-request lua.auth ${backend} ${host} '${path}'`,
-    `http-request del-header expect if ${isRefused}`,
-    `http-request use-service lua.refuse if ${isRefused}`,
-    `http-response return status 503 default-errorfiles if ${isRefused} !{ var(txn.reason) -m str auth-refused }`,
+    'http-request del-header expect if is_refused',
+    'http-request use-service lua.refuse if is_refused',
+    'http-response return status 503 default-errorfiles if is_refused !{ var(txn.reason) -m str auth-refused }',
   ];
 }
 
-/** HAProxy's own responses get the cookies too, because the old ones may be invalid now. A shared cache must not store them. */
+/**
+ * These rules end the routes' frontend, because HAProxy would take minutes to load them for thousands of routes. Its own responses get the cookies too,
+ * because the old ones may be invalid now. A shared cache must not store them.
+ */
 export const cookieRules = [
+  '  http-after-response allow unless { var(txn.cookie1) -m found }',
+  '  http-after-response add-header Cache-Control private',
   ...Array.from({ length: authLimits.cookies }, (_, at) => `var(txn.cookie${at + 1})`).map(
-    (cookie) => `http-after-response add-header Set-Cookie %[${cookie}] if { ${cookie} -m found }`,
+    (cookie) => `  http-after-response add-header Set-Cookie %[${cookie}] if { ${cookie} -m found }`,
   ),
-  'http-after-response add-header Cache-Control private if { var(txn.cookie1) -m found }',
 ];
 
 /** A replaced worker has old servers, so it closes the connection, and the script asks the new worker. */

@@ -4,7 +4,7 @@ import { authLimits } from '../../proto/routes/auth.ts';
 import type { Route } from '../../proto/routes/route.ts';
 import { needsCertificate } from '../../proto/routes/settings.ts';
 import { digestOf } from './digest.ts';
-import { authScript, authSections } from './haproxy-auth.ts';
+import { authScript, authSections, cookieRules } from './haproxy-auth.ts';
 import { files, type HostSettings, type LiveMaps, liveMaps } from './haproxy-files.ts';
 import {
   challengePath,
@@ -189,8 +189,8 @@ function fixedSections(plan: ProxyPlan, host: HostSettings, fingerprint: string)
     globalSection(plan, host, fingerprint),
     ...ringSections,
     frontendSection(host, plan.backends),
+    ...(hasAuth(plan) ? [...cookieRules, authSections(host)] : []),
     ...userLists(plan.passwords),
-    ...(hasAuth(plan) ? [authSections(host)] : []),
     backendDefaults(host),
     ...rateTables(plan.backends, host),
   ];

@@ -2,7 +2,7 @@
 
 import { type Rate, ratePeriodSeconds } from '../../proto/routes/route.ts';
 import { digestOf } from './digest.ts';
-import { cookieRules, forgedUserRule, questionRules } from './haproxy-auth.ts';
+import { forgedUserRule, questionRules } from './haproxy-auth.ts';
 import { files, type HostSettings } from './haproxy-files.ts';
 import { lacksCertificate, plainText } from './haproxy-frontend.ts';
 import { pageSettings } from './haproxy-pages.ts';
@@ -91,7 +91,6 @@ function routeRules(backend: Backend, passwords: Passwords, folder: string): str
         ]
       : []),
     ...responseRules(backend),
-    ...(question ? cookieRules : []),
     ...(errorPage ? pageSettings(folder, errorPage) : []),
   ];
 }
