@@ -63,7 +63,7 @@ export const allowed: readonly Allowed[] = [
   },
   {
     // Docker's rules have the same limit, and again only its proxy differs.
-    reason: 'A UDP client on the host gets no answer at that address',
+    reason: 'the program gets no answer from tasks on the internal network',
     applies({ kind, shoal: { source, place, request, errors } }, pair) {
       const isInternal = pair.some(({ name, networks }) =>
         networks.some((one) => one.isInternal && place === `${name}_${one.name}`),
@@ -78,7 +78,7 @@ export const allowed: readonly Allowed[] = [
     },
   },
   {
-    reason: '**Stacks that share a network** find their own services first',
+    reason: "a name is looked up in the task's own stack first",
     applies(difference, pair) {
       const { kind, server, shoal } = difference;
       const named = lookupOf(difference, pair)?.named;
