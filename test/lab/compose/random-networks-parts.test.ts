@@ -24,10 +24,12 @@ const judged = (compose: Finding[], shoal: Finding[]) =>
   );
 
 describe('the comparison of networks with Compose', () => {
-  it('allows only differences that docs/networks.md explains', () => {
-    const page = readFileSync(join(repositoryRoot, 'docs/networks.md'), 'utf8');
+  it('allows only differences that the manual or the network README explains', () => {
+    const pages = ['docs/networks.md', 'agent/network/README.md']
+      .map((page) => readFileSync(join(repositoryRoot, page), 'utf8'))
+      .join('\n');
     assert.deepEqual(
-      allowed.filter(({ reason }) => !page.includes(reason)),
+      allowed.filter(({ reason }) => !pages.includes(reason)),
       [],
     );
   });

@@ -5,7 +5,7 @@ import type { Difference } from './judge.ts';
 import { idOf, type Pair, servicesOf } from './pairs.ts';
 
 interface Allowed {
-  /** A phrase of the manual. */
+  /** A phrase of docs/networks.md or agent/network/README.md. */
   readonly reason: string;
   applies(difference: Difference, pair: Pair): boolean;
 }
