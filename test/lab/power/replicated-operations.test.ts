@@ -257,6 +257,17 @@ describe('lab: operations on a replicated volume', function () {
     await shoal('volume', 'rm', Name);
   });
 
+  it('is copied while it is in use, and has two copies after a copy has replaced its data', async () => {
+    const [, secondary] = await shop.roles();
+    await shoal('volume', 'copy', '--node', secondary.name, dataVolume, 'instant');
+    await shop.sql('insert into rows values (-3)');
+    await shoal('volume', 'copy', '--force', 'instant', dataVolume);
+    await requireRows();
+    await shop.bothCurrent();
+    safety.equal(await shop.differingKibibytes(), 0);
+    await shoal('volume', 'rm', 'instant');
+  });
+
   it('makes a new copy when a node stays away, and removes the old copy when it returns', async () => {
     await shoal('service', 'update', '--detach', '--volume-replace-after', '10s', 'shop_db');
     const [primary, secondary, third] = await shop.roles();

@@ -209,6 +209,14 @@ describe('lab: an upgrade from the previous release', function () {
     }
   }
 
+  /** A node of the previous release would serve such a route to everyone. */
+  async function assertNewFeaturesWait(upgraded: LabHost, older: LabHost): Promise<void> {
+    const addAuth = ['service', 'update', '-d', '--label-add', 'shoal.route=a.test=80 auth=web:80/', 'web'];
+    await assert.rejects(upgraded.shoal(...addAuth), { stderr: /auth.*upgrade/is });
+    await assert.rejects(older.shoal(...addAuth), { stderr: /auth/ });
+    await assert.rejects(upgraded.shoal('volume', 'copy', 'data', 'other'), { stderr: /older release/ });
+  }
+
   it('every request and change succeeds, names keep resolving, and no container is restarted', async () => {
     const fingerprints = () => Promise.all(lab.hosts.map(containerFingerprint));
     const before = await fingerprints();
@@ -252,6 +260,7 @@ describe('lab: an upgrade from the previous release', function () {
       assertNamesResolved(lookUpsBefore, await lookUps('early'));
       // A manager can be downgraded while another manager still runs the previous release, even if this release has written the manager's log.
       const leader = await leading();
+      await assertNewFeaturesWait(leader, last);
       const returned = upgraded.find((host) => host !== leader)!;
       await createUser(returned, 'during');
       const snapshots = snapshotsTaken(returned);
