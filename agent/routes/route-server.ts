@@ -319,7 +319,7 @@ export class RouteServer {
           : []),
         ...this.#probes.problems(this.#routes.table.backends),
       ],
-      closed_addresses: this.#probes.closedAddresses(),
+      closed_addresses: this.#probes.closedAddresses(this.#routes.table.backends),
     };
     const text = JSON.stringify(report);
     if (text !== connection.lastReport) connection.send(report);

@@ -41,9 +41,17 @@ export class TaskProbes {
     return this.#probes.get(server)?.isAccepted === true;
   }
 
-  closedAddresses(): string[] {
-    const closed = [...this.#probes].filter(([, { refusals }]) => refusals >= leastRefusals);
-    return [...new Set(closed.map(([server]) => splitHostPort(server).host))];
+  /** A wrong port after `auth=` is left out. It is the fault of the asking route, and must not hold up the updates of the service that is asked. */
+  closedAddresses(backends: readonly Backend[]): string[] {
+    const routed = backends.flatMap(({ servers, isAuthService }) =>
+      isAuthService ? [] : [...servers.keys()],
+    );
+    const closed = routed.filter((server) => this.#isClosed(server));
+    return [...new Set(closed.map((server) => splitHostPort(server).host))];
+  }
+
+  #isClosed(server: string): boolean {
+    return (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals;
   }
 
   /** Starts to probe the new servers of `backends`, and stops for all others. */
@@ -70,15 +78,14 @@ export class TaskProbes {
       const { host, protocol = 'http' } = definition;
       const other = this.#probes.get(first)?.instead.get(protocol);
       const update = (route: string) => shoalLine(['service', 'update', '--route-add', route, service]);
-      const add = (message: string, remedy: string) =>
-        problems.has(message) || problems.set(message, { message, remedy, host, service });
-      const isClosed = [...servers.keys()].every(
-        (server) => (this.#probes.get(server)?.refusals ?? 0) >= leastRefusals,
-      );
+      const add = (message: string, remedy: string, details: Pick<RouteProblem, 'cause'> = {}) =>
+        problems.has(message) || problems.set(message, { message, remedy, host, service, ...details });
+      const isClosed = [...servers.keys()].every((server) => this.#isClosed(server));
       if (isAuthService && (isClosed || other))
         add(
           `the service that the option auth of ${routeName(definition)} names doesn't answer plain HTTP on port ${port}`,
           `let its program listen on 0.0.0.0:${port} without TLS, or correct the port after auth=`,
+          { cause: 'auth-port' },
         );
       else if (isClosed)
         add(

@@ -6,7 +6,7 @@ import { readOnly } from '../../proto/problems/remedies.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../proto/syntax/wording.ts';
 import { type Details, problemOf, serviceObject } from '../model/problem.ts';
-import { earlyEndOf } from '../model/services/ended-runs.ts';
+import { earlyEndOf, unfinishedRuns } from '../model/services/ended-runs.ts';
 import type { View } from '../model/view.ts';
 
 type Failure = Details & { readonly kind: 'job-failed' };
@@ -32,12 +32,14 @@ function failedScheduledRuns(view: View, service: Service): Failure | undefined 
     last.Outcome === 'replaced'
       ? 'it had not ended when the next run began'
       : (last.Reason ?? task?.Status.Err);
+  // A forced run would end the one that is active.
+  const isRunning = unfinishedRuns(service).length > 0;
   const [which, beforeReason] =
     failed.length > 1 ? [`last ${failed.length} runs`, '; the latest'] : ['last run', ''];
   return {
     kind: 'job-failed',
     Cause: `its ${which} failed${reason ? `${beforeReason}: ${reason}` : ''}`,
-    Advice: [logRemedy(service), runsRemedy(service), runNowRemedy(service)],
+    Advice: [logRemedy(service), runsRemedy(service), ...(isRunning ? [] : [runNowRemedy(service)])],
     sinceMs: first.EndedAt ?? first.ScheduledAt,
     TaskID: task?.ID,
   };
@@ -60,7 +62,7 @@ export function missedRunProblems(service: Service): Problem[] {
   const { Spec, IsStopped, Private } = service;
   const missed = Private.Cron?.Missed;
   if (!missed || !cronOptions(Spec.Labels)) return [];
-  const isRunning = Private.Cron!.Runs.some(({ Outcome }) => Outcome === 'running');
+  const isRunning = unfinishedRuns(service).length > 0;
   const ofStopped = [
     { Text: 'to resume its schedule', Command: `${shoal} service start ${Spec.Name}` },
     { Text: 'if it is no longer needed', Command: `${shoal} service rm ${Spec.Name}` },

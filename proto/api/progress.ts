@@ -47,6 +47,7 @@ export type FaultKind =
   | 'exited'
   | 'keeps-exiting'
   | 'closed-port'
+  | 'closed-auth-port'
   | 'unreachable'
   | 'blocked';
 

@@ -55,8 +55,9 @@ export interface NodeProblem {
   Since: string;
 }
 
-/** The route server problems for which the managers can suggest a remedy themselves. */
-export type RouteCause = 'not-installed' | 'start-failed' | 'port-denied' | 'port-taken' | 'certificate';
+/** The route server problems for which the managers suggest a remedy themselves, or fail a deploy. */
+export type RouteCause =
+  'not-installed' | 'start-failed' | 'port-denied' | 'port-taken' | 'certificate' | 'auth-port';
 
 /** The state of a node's route server, according to the node's last report. */
 export interface RouteServerStatus {

@@ -49,9 +49,14 @@ export function authServiceName(
 }
 
 /** The texts are the same for a missing service and a private one, because the reader may be limited to the route's stack. */
-export function missingAuthService(route: string, { service }: Auth) {
+export function whyNotAsked({ service }: Auth) {
   return {
-    message: `the route ${route} answers 503, because there is no service ${service} that its option auth may ask`,
-    remedy: `correct the name, or give that service the label ${authForLabel}=stack (or =cluster, if it is outside of the route's stack)`,
+    cause: `there is no service ${service} that its option auth may ask`,
+    remedy: `correct the name, or deploy that service. A service of another stack needs the label ${authForLabel}=cluster, and any other needs a route or ${authForLabel}=stack`,
   };
+}
+
+export function missingAuthService(route: string, auth: Auth) {
+  const { cause, remedy } = whyNotAsked(auth);
+  return { message: `the route ${route} answers 503, because ${cause}`, remedy };
 }

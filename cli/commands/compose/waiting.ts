@@ -64,7 +64,8 @@ export function stateText(service: ServiceProgress, goal: ProjectGoal): string {
   // As with Compose, `up -d` doesn't wait for the health checks of a new project.
   const isStarting = !IsJob && Replicas.some((replica) => replica.State === 'starting');
   if (State === 'ready') return isStarting ? 'started, but not healthy yet' : 'started';
-  if (Fault && Reason) return Fault === 'closed-port' ? `waiting, because ${Reason}` : Reason;
+  if (Fault && Reason)
+    return Fault === 'closed-port' || Fault === 'closed-auth-port' ? `waiting, because ${Reason}` : Reason;
   const isWatched = !Reason && Replicas.some((replica) => replica.State === 'running' && !replica.IsDone);
   const count = `${Done} of ${Total} ${IsJob ? 'completed' : isWatched ? 'ready' : 'started'}`;
   return Reason ? `${count} (${Reason})` : count;

@@ -14,6 +14,7 @@ import { type ErrorCode, isShoalError, ShoalError } from '../../../proto/runtime
 import type { Change } from '../../model/change.ts';
 import { deployedStack, isRemovedStack } from '../../model/images/project-images.ts';
 import { portAddressWarnings } from '../../model/networks/port-addresses.ts';
+import { requireAuthServices } from '../../model/routes/route-auth.ts';
 import { routeWarnings } from '../../model/routes/route-checks.ts';
 import { stopGraceWarnings } from '../../model/services/stop-grace.ts';
 import type { View } from '../../model/view.ts';
@@ -179,6 +180,7 @@ function deployPlanner(host: ApiHost, request: Request, { isPreview = false } = 
       const given = body.Credentials?.[spec.Name] ?? credentials;
       return withCredentials(spec, given || storedCredentials(existing?.Spec));
     });
+    requireAuthServices(cluster.store, services);
     const safeguards = readSafeguards(cluster.store, body);
     const { changes, summary: named } = planStack(
       cluster.store,

@@ -9,6 +9,7 @@ import type { RestartPolicy, Service, Task } from '../../../proto/objects/object
 import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer, isActive } from '../../../proto/objects/task-state.ts';
 import { readOnly } from '../../../proto/problems/remedies.ts';
+import { routesOf } from '../../../proto/routes/route.ts';
 import { projectServiceLabel } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
 import { counted } from '../../../proto/syntax/wording.ts';
@@ -25,7 +26,7 @@ import {
   neverRan,
   runsPeriodically,
 } from '../services/failures.ts';
-import { hasClosedPort, routePortsOf, unservedPorts } from '../services/readiness.ts';
+import { hasClosedPort, reportingRouteServers, routePortsOf, unservedPorts } from '../services/readiness.ts';
 import { runs, type SlotState, slotStates } from '../services/slot-states.ts';
 import { failureActionOf } from '../services/update-style.ts';
 import { isRecent } from '../stored-time.ts';
@@ -67,6 +68,7 @@ export const faultFinders: Record<FaultKind, (scene: Scene) => Fault | undefined
   exited,
   'keeps-exiting': keepsExiting,
   'closed-port': closedPort,
+  'closed-auth-port': closedAuthPort,
   unreachable,
   blocked,
 };
@@ -320,6 +322,19 @@ function closedPort({ view, service, replicas, isWatched }: Scene): Fault | unde
     task,
     advice: [{ Text: remedyForPorts(task, wanted, isRouted ? 'the route' : '`ports`') }],
   };
+}
+
+/** All nodes must agree, because one node's firewall may be the cause. */
+function closedAuthPort({ view, service, isWatched }: Scene): Fault | undefined {
+  if (!isWatched || !routesOf(service.Spec.Labels).some(({ auth }) => auth)) return undefined;
+  const reports = reportingRouteServers(view).map(({ RouteServer }) =>
+    RouteServer!.Problems.find(
+      ({ Cause, Service }) => Cause === 'auth-port' && Service === service.Spec.Name,
+    ),
+  );
+  const [report] = reports;
+  if (!report || reports.includes(undefined)) return undefined;
+  return { reason: report.Message, advice: report.Remedy ? [{ Text: report.Remedy }] : [] };
 }
 
 function remedyForPorts({ Status }: Task, wanted: readonly number[], setting: string): string {

@@ -8,6 +8,7 @@ import { isPaused, isRollingOut } from '../../../proto/objects/service.ts';
 import { hasRunningContainer } from '../../../proto/objects/task-state.ts';
 import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/options/service-options.ts';
 import { stackByLabel } from '../kinds/kind.ts';
+import { askedTasks } from '../routes/route-auth.ts';
 import { unmetDependencies } from '../services/dependencies.ts';
 import { portReportMs, routePortsOf, unservedPorts } from '../services/readiness.ts';
 import { awaitsReadiness } from '../services/update-style.ts';
@@ -63,6 +64,7 @@ const faultsOfDeploy: readonly FaultKind[] = [
   'keeps-exiting',
   'unreachable',
   'closed-port',
+  'closed-auth-port',
 ];
 
 export const standards: Readonly<Record<Standard, Rules>> = {
@@ -205,6 +207,14 @@ function dueAt({ kind, task }: NonNullable<Judgement['fault']>, circumstances: C
       // The nodes' reports are outdated until they have tested a port that the deploy has changed, or that the program has just opened.
       const changedMs = Math.max(scene.sinceMs, beganAt(task?.Status.PortsChangedAt ?? 0, present));
       return Math.max(startMs + patienceMs, changedMs + portReportMs);
+    }
+    case 'closed-auth-port': {
+      const startedMs = askedTasks(scene.view, scene.service).map(
+        ({ Private, Status }) =>
+          beganAt(Private.RunningSince ?? present.now, present) +
+          (Status.HasHealthCheck ? probationMs : progressDeadlineMs),
+      );
+      return Math.max(scene.sinceMs + portReportMs, ...startedMs);
     }
     case 'gave-up':
       return logReadMs(scene, task!, present);

@@ -1,5 +1,5 @@
 /** Decides when a new task is ready: it has passed its health check and opened its ports. Without a health check or a route, it must also run for 5 s. Pure. */
-import type { PortConfig, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
+import type { ClusterNode, PortConfig, Service, ServiceSpec, Task } from '../../../proto/objects/objects.ts';
 import { routesOf } from '../../../proto/routes/route.ts';
 import { hostOf } from '../../../proto/syntax/ip-address.ts';
 import { beganAt, type Present } from '../stored-time.ts';
@@ -92,15 +92,19 @@ export function nextLookMs(observer: Observer, task: Task): number | undefined {
   return Number.isFinite(readyMs) ? readyMs : observer.now + portCheckMs;
 }
 
+export function reportingRouteServers(view: View): ClusterNode[] {
+  return view
+    .find('node', 'hasRouteStatus', 'true')
+    .filter(({ Status, RouteServer }) => Status.State === 'ready' && RouteServer?.IsServing);
+}
+
 /**
  * Whether the task refuses connections on a route's port, as the nodes that serve routes report. One other node's report is not enough, because
  * that node's own firewall may be the cause.
  */
 export function hasClosedPort(view: View, task: Task): boolean {
   const addresses = (task.NetworksAttachments ?? []).flatMap(({ Addresses }) => Addresses ?? []).map(hostOf);
-  const servers = view
-    .find('node', 'hasRouteStatus', 'true')
-    .filter(({ Status, RouteServer }) => Status.State === 'ready' && RouteServer?.IsServing);
+  const servers = reportingRouteServers(view);
   const witnesses = servers.filter(({ RouteServer }) =>
     RouteServer?.ClosedAddresses?.some((one) => addresses.includes(one)),
   );

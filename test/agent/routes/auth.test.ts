@@ -283,6 +283,15 @@ describeWithEachHaproxy('a route with the option auth', (started, isNewer) => {
     assert.ok(first.connections - before < 25, `${first.connections - before} connections`);
   });
 
+  it('reports a wrong port as the fault of the route, and not of the service that is asked', async () => {
+    await node.follow(inStack('shop', 'a.test=PORT auth=sso:1'), sso(endpoint(firstAddress)));
+    await until(() =>
+      node.report.problems!.some(({ cause, service }) => cause === 'auth-port' && service === 'shop_web'),
+    );
+    assert.deepEqual(node.report.closed_addresses, []);
+    await restore();
+  });
+
   it('asks another stack’s service only if that is for the whole cluster', async () => {
     assert.equal((await node.request('other.test', as('ann'))).status, 503);
     assert.match(JSON.stringify(node.report.problems), /other.test answers 503.*no service shop_sso/);

@@ -65,6 +65,15 @@ describe('api: routes with the option auth', () => {
     assert.deepEqual(reach('wiki_sso'), ['cluster', 1]);
   });
 
+  it('a deploy with a wrong name is refused, but a service that was removed later doesn’t hold up deploys', async () => {
+    const asking = (name: string) => routed('wiki_app', `a.example.com=80 auth=${name}:4180`);
+    await succeeds(deploy(asking('sso'), labelled('wiki_sso')));
+    const refused = await deploy(asking('soo'), labelled('wiki_sso'));
+    assert.match(refused.json.message, /a.example.com would answer 503, because there is no service soo/);
+    await succeeds(api.delete('/services/wiki_sso'));
+    assert.match((await succeeds(deploy(asking('sso')))).text, /a.example.com answers 503/);
+  });
+
   it('warns in the same words about a missing service and about another stack’s', async () => {
     const user = await cluster.user({ Stacks: ['shop'], Grants: ['domain:example.com'] });
     const spec = routed('shop_app', 'a.example.com=80 auth=bank_sso:4180/');

@@ -92,6 +92,31 @@ describe('manager/stack: the outcome of a deployment', () => {
     assert.equal(shop.runFor(80_000, 5_000).outcomes, 'good good failed good');
   });
 
+  for (const [silentNodes, outcomes] of [
+    [0, 'good good failed good'],
+    [1, 'good good good'],
+  ] as const)
+    it(`is "${outcomes}" if all nodes but ${silentNodes} report a wrong port after auth=`, () => {
+      const asking = (port: number) => ({
+        web: { image: 'web:1', deploy: { labels: { 'shoal.route': `a.test=80 auth=sso:${port}` } } },
+        sso: { image: 'sso' },
+      });
+      const problem = { Message: 'closed', Cause: 'auth-port', Service: 'app_web', Since: '' };
+      const report = (skipped: number) =>
+        shop.apply(
+          shop.store.list('node').map(({ ID: id }, at) => {
+            const RouteServer = { IsServing: true, Problems: at < skipped ? [] : [problem] };
+            return { op: 'merge', kind: 'node', id, fields: { RouteServer } } as const;
+          }),
+        );
+      shop.deploy(1, {}, asking(4180)).runFor(11 * minuteMs, 10_000);
+      shop.deploy(1, guarded, asking(4181));
+      report(silentNodes);
+      shop.runFor(18_000, 1_000);
+      report(Number.POSITIVE_INFINITY);
+      assert.equal(shop.runFor(80_000, 5_000).outcomes, outcomes);
+    });
+
   it('keeps the reason of a failure after which the services have recovered', () => {
     shop.deploy(2).runFor(30_000).report(shop.newest('web').ID, 'failed');
     shop.runFor(3 * minuteMs, 5_000).deploy(3);
