@@ -139,7 +139,7 @@ const ruleReasons = new Map([
   ['rate', 'the client sent more requests than the rate of the route allows'],
   ['auth', 'the request ended before the authentication service had answered'],
   ['auth-refused', 'the authentication service refused the request'],
-  ['auth-down', 'the authentication service is missing, or has no task that accepts connections'],
+  ['auth-down', 'the authentication service is missing, or has no task that listens on the port after auth='],
   ['auth-slow', `the authentication service did not answer in ${authTimeoutSeconds} s`],
   [
     'auth-invalid',

@@ -68,7 +68,10 @@ export const table: readonly Row[] = [
   { checks: ['deploy'], covers: [...product, '.ci', 'deploy/demo', 'deploy/reference'] },
   { checks: ['lab/compose/random-parts'], covers: [...shared, 'docs/compose.md', 'cli/compose/README.md'] },
   { checks: ['lab/compose/keys'], covers: [...projects, 'cli/compose/README.md'] },
-  { checks: ['lab/compose/random-networks-parts'], covers: [...shared, 'docs/networks.md'] },
+  {
+    checks: ['lab/compose/random-networks-parts'],
+    covers: [...shared, 'docs/networks.md', 'agent/network/README.md'],
+  },
   {
     checks: ['mutants', 'campaign/mutants'],
     covers: [...cluster, ...below('test', 'cli/clusters cli/daemon conformance/raft manager scenarios')],

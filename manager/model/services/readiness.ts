@@ -9,6 +9,8 @@ import type { View } from '../view.ts';
 export const steadyMs = 5_000;
 /** By then the nodes that serve routes have tested a port that the task or the route has newly got. */
 export const portReportMs = 15_000;
+/** By then those nodes have reported a port after `auth=` that refuses connections. */
+const authReportMs = 5_000;
 /** The longest time for which a task has to outlast the crash of its predecessor. */
 const longestProofMs = 60_000;
 
@@ -77,9 +79,17 @@ function portsOpenAtMs(observer: Observer, task: Task, startMs: number): number 
   if (hasClosedPort(view, task)) return Number.POSITIVE_INFINITY;
   const { Listening } = task.Status;
   if (!Listening) return startMs + steadyMs;
-  if (routePortsOf(service.Spec).every((port) => Listening.Ports.includes(port))) return startMs;
   const changedMs = beganAt(Date.parse(service.Private.History?.at(-1)?.At ?? service.CreatedAt), observer);
-  return Math.max(startMs, changedMs) + portReportMs;
+  if (routePortsOf(service.Spec).some((port) => !Listening.Ports.includes(port)))
+    return Math.max(startMs, changedMs) + portReportMs;
+  return asksNewPort(service) ? Math.max(startMs, changedMs + authReportMs) : startMs;
+}
+
+/** Whether the last change has given a route another service or port after `auth=`. */
+function asksNewPort({ Spec, PreviousSpec }: Service): boolean {
+  const askedBy = (spec: ServiceSpec | undefined) =>
+    new Set(routesOf(spec?.Labels ?? {}).flatMap(({ auth }) => (auth ? `${auth.service}:${auth.port}` : [])));
+  return !askedBy(Spec).isSubsetOf(askedBy(PreviousSpec));
 }
 
 /** Nothing wakes a reconciler when the report about a port changes, so it looks again after this time. */

@@ -91,6 +91,19 @@ const slowStop = (app: App) =>
     .deploy({}, '', patient('web:2'))
     .become({ State: 'ready' });
 
+describe('manager/stack: a wait for a route with the option auth', () => {
+  it('gives the nodes time to test a new port, but not one that stays', () => {
+    const app = new App();
+    const deploy = (options: string) =>
+      app.deploy({ labels: { 'shoal.route': `a.test=80 ${options}` } }, 'web:1', { sso: { image: 'sso' } });
+    deploy('auth=sso:4180').runFor(70_000, 5_000);
+    app.become({ Listening: { Ports: [80], LoopbackPorts: [] } });
+    assert.equal(deploy('auth=sso:4180 compress').web().State, 'ready');
+    assert.equal(deploy('auth=sso:4181 compress').web().State, 'waiting');
+    assert.equal(app.runFor(6_000).web().State, 'ready');
+  });
+});
+
 describe('manager/stack: a wait for a deployment that another command overtakes', () => {
   const db = { db: { image: 'db' } };
   const merge = (app: App, fields: object) =>

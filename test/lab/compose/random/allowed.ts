@@ -71,12 +71,12 @@ export const faultOfCompose = 'a fault of Compose';
 
 export const allowed: readonly Allowed[] = [
   {
-    reason: 'only `up` sends the files',
+    reason: 'reach the cluster only when you run `up` again',
     note: /mounted files of .* have changed/,
     explains: isOldFile,
   },
   {
-    reason: 'only `up` sends the files',
+    reason: 'reach the cluster only when you run `up` again',
     explains: (difference, outcome) => commandOf(outcome) === 'crash' && isOldFile(difference),
   },
   {
