@@ -12,7 +12,9 @@
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { moveToOwnScope } from '../../../proto/runtime/detached-process.ts';
 import { messageOf, ShoalError } from '../../../proto/runtime/errors.ts';
+import { findProcess } from '../../../proto/runtime/process-activity.ts';
 import type { ClockAndLog, Timer } from '../../../proto/runtime/runtime.ts';
 import type { NetworkLack } from '../capability-probe.ts';
 import type { Kernel } from '../kernel/kernel.ts';
@@ -108,6 +110,13 @@ async function startProgram(kernel: Kernel, name: string): Promise<void> {
   await kernel.run('sh', ['-c', script, name]);
 }
 
+/** The tunnel's process keeps running while shoald restarts. */
+async function startTunnelProgram(kernel: Kernel, name: string): Promise<void> {
+  await startProgram(kernel, name);
+  const pid = await findProcess('wireguard-go', name);
+  if (pid) await moveToOwnScope('shoal-wireguard', "wireguard-go for Shoal's networks", [pid]);
+}
+
 export class WireguardKeyring {
   readonly #options: KeyringOptions;
   readonly #pairs = new Map<KeySlot, Pair>();
@@ -187,7 +196,7 @@ export class WireguardKeyring {
     if (replaces) await kernel.ip([`link delete ${tunnel.name}`]);
     if (isNew || replaces) {
       if (kind === 'wireguard') await kernel.ip([`link add ${tunnel.name} type wireguard`]);
-      else await startProgram(kernel, tunnel.name);
+      else await startTunnelProgram(kernel, tunnel.name);
     }
     await kernel.ip(interfaceCommands(tunnel));
     // Set the key last, because the interface starts answering as soon as it has a key. `cat` provides a real pipe, which wg can open by path.
