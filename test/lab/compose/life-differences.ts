@@ -6,6 +6,7 @@ export const knownDifferences: Readonly<Record<string, readonly [withShoal: stri
     'exit 1',
     'reachable only after its health check has passed',
   ],
+  '`up` in the foreground ends with its containers': ['exit 1, short-1  | done', 'also in the foreground'],
   '`up` after a mounted file has changed': ['start app, stop app', 'replaces the containers that mount them'],
   'an anonymous volume after `down` and `up`': ['b', 'outlives updates and `down`'],
   '`down -v` without a terminal': ['exit 2, volume: true', '`down -v` asks'],

@@ -70,13 +70,12 @@ const checks = (file: string, more = {}) => ({
 });
 
 const health: Scenario = {
-  services: { client: {} },
+  services: { client: {}, slow: checks('slow', { start_period: '1h', start_interval: '1s' }) },
   observations: [
     [
-      '`up -d` does not wait for a slow health check',
-      (p) =>
-        p.change({ slow: checks('slow', { start_period: '1h', start_interval: '1s' }) }).effects('up -d'),
-      'start slow',
+      'the first `up -d` does not wait for a slow health check',
+      async (p) => p.journal().sort().join(', '),
+      'start client, start slow',
     ],
     ['a container in its start period', (p) => p.states('slow'), 'slow running starting'],
     ['`exec` in a container that is not healthy yet', (p) => p.inside('slow', 'echo here'), 'here'],
@@ -201,7 +200,7 @@ export const events = { removal, crashes, exits, health, changes };
 /** The hosts lose power between `observations` and `afterReboot`. */
 export const reboot: Scenario = {
   services: {
-    plain: {},
+    plain: { restart: 'no' },
     always: { restart: 'always' },
     unless: { restart: 'unless-stopped', volumes: ['data:/data', '/cache'] },
     failure: { restart: 'on-failure' },
@@ -227,7 +226,7 @@ export const afterReboot: readonly Observation[] = [
   ['`restart: always` after a reboot', returns('always'), 'always running'],
   ['`restart: unless-stopped` after a reboot', returns('unless'), 'unless running'],
   ['`restart: on-failure` after a reboot', returns('failure'), 'failure running'],
-  ['no restart policy after a reboot', (p) => p.reaches('plain', /exited/), 'plain exited 255'],
+  ['`restart: no` after a reboot', (p) => p.reaches('plain', /exited/), 'plain exited 255'],
   ['a stopped service with `unless-stopped` after a reboot', (p) => p.states('halted'), 'halted exited 0'],
   ['a stopped service with `always` after a reboot', (p) => p.states('eager'), 'eager running'],
   [
