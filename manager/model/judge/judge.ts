@@ -10,7 +10,7 @@ import { cronOptions, namesOfDependency, serviceOption } from '../../../proto/op
 import { stackByLabel } from '../kinds/kind.ts';
 import { askedTasks } from '../routes/route-auth.ts';
 import { unmetDependencies } from '../services/dependencies.ts';
-import { portReportMs, routePortsOf, unservedPorts } from '../services/readiness.ts';
+import { asksNewPort, portReportMs, routePortsOf, unservedPorts } from '../services/readiness.ts';
 import { awaitsReadiness } from '../services/update-style.ts';
 import { beganAt, type Present } from '../stored-time.ts';
 import type { View } from '../view.ts';
@@ -161,6 +161,8 @@ function isRelease({ view, service, replicas, sinceMs, isWatched }: Scene): bool
   if (!isWatched || service.JobStatus || !awaitsReadiness(service)) return false;
   // A repeated deploy finds the update that its first try has left.
   if (isPaused(service) || isRollingOut(service) || isAddedOnProbation(view, service, sinceMs)) return true;
+  // If the port is wrong, the rollback may leave the route without its protection. The user must learn of that.
+  if (service.PreviousSpec && asksNewPort(service)) return true;
   const hasBegun = Date.parse(service.UpdateStatus?.StartedAt ?? '') >= sinceMs;
   return hasBegun || replicas.some(({ slot, tasks }) => slot && tasks.length === 0);
 }

@@ -86,7 +86,7 @@ function portsOpenAtMs(observer: Observer, task: Task, startMs: number): number 
 }
 
 /** Whether the last change has given a route another service or port after `auth=`. */
-function asksNewPort({ Spec, PreviousSpec }: Service): boolean {
+export function asksNewPort({ Spec, PreviousSpec }: Service): boolean {
   const askedBy = (spec: ServiceSpec | undefined) =>
     new Set(routesOf(spec?.Labels ?? {}).flatMap(({ auth }) => (auth ? `${auth.service}:${auth.port}` : [])));
   return !askedBy(Spec).isSubsetOf(askedBy(PreviousSpec));

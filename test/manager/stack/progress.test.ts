@@ -100,6 +100,7 @@ describe('manager/stack: a wait for a route with the option auth', () => {
     app.become({ Listening: { Ports: [80], LoopbackPorts: [] } });
     assert.equal(deploy('auth=sso:4180 compress').web().State, 'ready');
     assert.equal(deploy('auth=sso:4181 compress').web().State, 'waiting');
+    assert.equal(app.web('started').State, 'waiting', 'a rollback after `up -d` could reopen the route');
     assert.equal(app.runFor(6_000).web().State, 'ready');
   });
 });
