@@ -42,8 +42,25 @@ export async function curl(lab: Lab, host: LabHost, ...words: string[]): Promise
 }
 
 /** Returns the serial number of the certificate that `host` serves, after curl has verified it with `rootFile`. */
-export async function serialAt(lab: Lab, host: LabHost, url: string, rootFile: string): Promise<string> {
-  const certificates = await curl(lab, host, '--cacert', rootFile, '-o', '/dev/null', '-w', '%{certs}', url);
+export async function serialAt(
+  lab: Lab,
+  host: LabHost,
+  url: string,
+  rootFile: string,
+  ...flags: string[]
+): Promise<string> {
+  const certificates = await curl(
+    lab,
+    host,
+    '--cacert',
+    rootFile,
+    ...flags,
+    '-o',
+    '/dev/null',
+    '-w',
+    '%{certs}',
+    url,
+  );
   return /^Serial Number:(.+)/m.exec(certificates)![1]!;
 }
 

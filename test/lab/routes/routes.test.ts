@@ -280,7 +280,7 @@ function faultTests(): void {
     await pointAtAllHosts(lab, 'brief.example.com');
     await h1.shoal('swarm', 'update', '--acme-agree', ...brief.flags);
     await create(h1, 'brief', '--route', 'brief.example.com=80', '--stop-signal', 'KILL', ...webServer());
-    const serial = (host: LabHost) => serialAt(lab, host, url, brief.rootFile);
+    const serial = (host: LabHost, ...flags: string[]) => serialAt(lab, host, url, brief.rootFile, ...flags);
     const [first] = await onEachHost(lab, 'the first certificate', serial);
     const leader = await leaderHost(lab, h1);
 
@@ -293,12 +293,13 @@ function faultTests(): void {
     const orders = brief.orders();
     await lab.script('exec', 'sw', 'iptables', '-D', ...rule);
 
-    const renewed = (host: LabHost) => serial(host).then((now) => now !== first && now);
+    const renewed = async (host: LabHost, ...flags: string[]) => (await serial(host, ...flags)) !== first;
     const survivors = lab.hosts.filter((host) => host !== leader);
     for (const host of survivors) await waitFor(`the renewal on ${host.name}`, boundMs, () => renewed(host));
     assert.equal(brief.orders(), orders, 'the open order was continued');
     await leader.startShoald();
-    await onEachHost(lab, 'the renewed certificate', renewed);
+    // The next renewal may have been refused while this host was down, so its certificate may have expired by now.
+    await waitFor(`the renewal on ${leader.name}`, boundMs, () => renewed(leader, '--insecure'));
     await h1.shoal('service', 'rm', 'brief');
   });
 
