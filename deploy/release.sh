@@ -29,7 +29,8 @@ if [[ -n $due ]]; then
   fail 'the checks above have no pass with the present files. Run "npm run verify -- --ci" and "npm run verify", and commit test/verify/passes.txt'
 fi
 
-export CI=true # With CI, a skipped test fails its step.
+export CI=true         # With CI, a skipped test fails its step.
+export CI_MINUTES=1440 # With a day's time, CI leaves out no extra file.
 for step in build_packages install_packages .ci/run; do
   echo "== $step"
   $step || fail "$step failed"

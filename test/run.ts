@@ -4,7 +4,7 @@
  * selected stage runs all of its files: lint types page-types unit simulation lab installed-engine. `--only=PART,PART` runs the files whose path contains
  * a PART. `--workers=N` runs N files at once; the default is enough files to keep the processors busy. With CI set, a skipped test is a failure, unless
  * it was skipped because the corpus is absent (`corpus.ts`). `--list` only prints the names of the selected files.
- * `--repeat-until=SECONDS` ends the second runs of failed lab files (`workers/phases.ts`) at that Unix time.
+ * `--deadline=SECONDS` is the Unix time by which the run should end. It limits the extra files and the second runs (`workers/phases.ts`).
  * `--speed` runs the files with limits of speed (`speed.ts`) one at a time, and judges those limits.
  */
 import { spawn, spawnSync } from 'node:child_process';
@@ -90,7 +90,7 @@ async function prepareSlowFiles(jobs: readonly Job[], { all, only, campaigns }: 
     spawnSync(rootsScript, [rootsCache, 'trixie'], { stdio: 'inherit' });
   }
   await kernel;
-  if (all && only.length === 0) {
+  if (all && only.length === 0 && !jobs.some(({ isExtra }) => isExtra)) {
     console.log('\n== outside programs');
     spawnSync('bash', [join(root, 'deploy', 'setup.sh'), 'versions'], { stdio: 'inherit' });
   }
@@ -120,7 +120,7 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
       list: { type: 'boolean' },
       workers: { type: 'string' },
       only: { type: 'string' },
-      'repeat-until': { type: 'string' },
+      deadline: { type: 'string' },
     },
     allowPositionals: true,
   });
@@ -137,8 +137,8 @@ function parseCommandLine(): Selection & { workers: number | undefined; list: bo
   const workers = values.workers === undefined ? undefined : Number(values.workers);
   if (workers !== undefined && !(Number.isInteger(workers) && workers > 0))
     throw new Error(`--workers takes a whole number above 0, not ${values.workers}`);
-  const { only, campaigns = false, all = campaigns, list = false, 'repeat-until': until } = values;
-  const deadlineMs = until === undefined ? Infinity : countAbove0('repeat-until', until) * 1_000;
+  const { only, campaigns = false, all = campaigns, list = false, deadline } = values;
+  const deadlineMs = deadline === undefined ? Infinity : countAbove0('deadline', deadline) * 1_000;
   return { stages: positionals, workers, list, deadlineMs, only: only?.split(',') ?? [], all, campaigns };
 }
 
@@ -170,7 +170,7 @@ async function main(): Promise<void> {
   const reports = Object.keys(commandStages)
     .filter((stage) => selection.stages.length === 0 || selection.stages.includes(stage))
     .flatMap(runCommands);
-  const prepare = () => prepareSlowFiles(jobs, selection);
+  const prepare = (slowJobs: readonly Job[]) => prepareSlowFiles(slowJobs, selection);
   const remainingMs = () => deadlineMs - Date.now();
   if (merge(reports).failures.length > 0) reports.push({ ...emptyReport, unstarted: jobs.length });
   else reports.push(await runPhases(jobs, { pool, prepare, remainingMs, say: console.log }));

@@ -21,6 +21,9 @@ const { values, positionals } = commandLine(usage, {
 });
 const budgetSeconds = values.minutes === undefined ? Infinity : 60 * numberAbove0('minutes', values.minutes);
 
+/** With a day's time, CI leaves out no extra file. */
+const wholeCi = 'CI_MINUTES=1440 .ci/run';
+
 const outputOf = (program: string, ...args: string[]) => execFileSync(program, args, { encoding: 'utf8' });
 const benches = outputOf(process.execPath, 'dist/test/bench/bench.js', '--list').trim().split('\n');
 const readRecord = () => parseRecord(readFileSync(recordPath, 'utf8'));
@@ -91,7 +94,7 @@ if (values.list) {
     if (endSeconds > budgetSeconds) tooLong.push(check);
     else console.log(`${String(check.seconds).padStart(5)} s  ${check.name}`);
   }
-} else if (values.ci) run('--ci', '.ci/run', inCi);
+} else if (values.ci) run('--ci', wholeCi, inCi);
 else {
   for (const check of chosen) {
     if (process.uptime() + check.seconds > budgetSeconds) tooLong.push(check);

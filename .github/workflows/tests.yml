@@ -33,7 +33,7 @@ jobs:
       fail-fast: false
       matrix:
         command:
-          - .ci/run
+          - CI_MINUTES=350 .ci/run
           - npm test -- --campaigns
           - npm run verify -- campaign/simulate campaign/what-if campaign/replicated campaign/properties
     runs-on: ubuntu-latest

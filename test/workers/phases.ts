@@ -1,32 +1,53 @@
-/** Runs the jobs of a run: the quick files, then the others, and then each failed lab file once more. Returns one report. */
+/**
+ * Runs the jobs of a run in phases: the quick files, the slow files, and then the extra files for which time remains.
+ * After each phase, its failed lab files run once more. Returns one report.
+ */
 import type { Pool } from './pool.ts';
 import type { Job } from './queue.ts';
 import { emptyReport, hasViolation, merge, type Report, withRepeated } from './report.ts';
 
 export interface PhaseOptions {
   readonly pool: Pool;
-  /** Installs and builds what only the slow files need. */
-  readonly prepare: () => Promise<void>;
-  /** The time that remains for second runs. */
+  /** Installs and builds what these slow files need. */
+  readonly prepare: (jobs: readonly Job[]) => Promise<void>;
+  /** The time until the run's deadline. */
   readonly remainingMs: () => number;
   readonly say: (text: string) => void;
 }
 
+/** On a slow machine, the longest extra file and its second run need this long. So do the kernel's build and its file. */
+export const extraReserveMs = 30 * 60_000;
+
 const isRed = ({ failures }: Report) => failures.length > 0;
-const isFirst = ({ isQuick, isBackground }: Job) => isQuick && !isBackground;
+const hasFailedTwice = (report: Report) => isRed(report) && report.firstFailures.length > 0;
 const stopsRun = (job: Job, report: Report) => (job.isQuick ? isRed(report) : hasViolation(report));
 
+const phases = ['quick', 'slow', 'extra', 'extra with a kernel'] as const;
+
+function phaseOf({ isQuick, isBackground, isExtra, needsKernel }: Job): (typeof phases)[number] {
+  if (isExtra) return needsKernel ? 'extra with a kernel' : 'extra';
+  return isQuick && !isBackground ? 'quick' : 'slow';
+}
+
 export async function runPhases(jobs: readonly Job[], options: PhaseOptions): Promise<Report> {
-  const { pool, prepare } = options;
-  const reports = await pool.run(jobs.filter(isFirst));
+  const { pool, prepare, remainingMs } = options;
+  const isTooLate = ({ isExtra }: Job) => Boolean(isExtra) && remainingMs() < extraReserveMs;
+  const endsPhase = (job: Job, report: Report) => hasViolation(report) || isTooLate(job);
+  const reports = new Map<Job, Report>();
   const isStopped = () => [...reports].some(([job, report]) => stopsRun(job, report));
-  if (!isStopped()) {
-    await prepare();
-    const slowJobs = jobs.filter((job) => !isFirst(job));
-    for (const [job, report] of await pool.run(slowJobs, stopsRun)) reports.set(job, report);
+  for (const phase of phases) {
+    const chosen = jobs.filter((job) => phaseOf(job) === phase && !isTooLate(job));
+    if (isStopped() || chosen.length === 0) continue;
+    if (phase !== 'quick') await prepare(chosen);
+    for (const [job, report] of await pool.run(chosen, endsPhase)) reports.set(job, report);
+    if (!isStopped()) await repeatFailed(reports, options);
   }
-  if (!isStopped()) await repeatFailed(reports, options);
-  return merge([...reports.values(), { ...emptyReport, unstarted: jobs.length - reports.size }]);
+  const started = new Set(reports.keys().map(({ name }) => name));
+  const unstarted = jobs.filter(({ name }) => !started.has(name));
+  const rest = isStopped()
+    ? { unstarted: unstarted.length }
+    : { lackedTime: unstarted.map(({ name }) => name) };
+  return merge([...reports.values(), { ...emptyReport, ...rest }]);
 }
 
 async function repeatFailed(
@@ -35,12 +56,12 @@ async function repeatFailed(
 ): Promise<void> {
   for (const [job, first] of reports) {
     if (!job.mayBeRepeated || !isRed(first)) continue;
+    // The run has failed for good, and a fault that breaks every lab would double its time.
+    if (reports.values().some(hasFailedTwice)) return;
     const limitMs = remainingMs();
     if (limitMs <= 0) return say(`\n== no time remains to run ${job.name} once more`);
     say(`\n== once more, alone: ${job.name}`);
     const second = merge([...(await pool.run([{ ...job, limitMs }])).values()]);
     reports.set(job, withRepeated(first, second));
-    // The run has failed for good, and a fault that breaks every lab would double its time.
-    if (isRed(second)) return;
   }
 }

@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import { getPriority, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { waitFor } from '../lab/lab.ts';
-import { runPhases } from './phases.ts';
+import { extraReserveMs, runPhases } from './phases.ts';
 import { Pool, type PoolOptions } from './pool.ts';
 import type { Job } from './queue.ts';
 import { merge, type Report } from './report.ts';
@@ -189,6 +189,41 @@ describe('a pool of workers', function () {
       const quick = [labJob('b', race), labJob('c', '')].map((job) => ({ ...job, isQuick: true }));
       assert.equal(await counts([labJob('a', ''), ...quick]), '1 passed, 1 failed, 0 repeated, 1 unstarted');
     });
+  });
+
+  describe('with a deadline', () => {
+    /** Runs a required file and three extra files. The time is short once the file `lastInTime` has run. */
+    const run = async (lastInTime: string) => {
+      const job = (name: string, more: Partial<Job> = {}): Job => {
+        const path = file(name, `it('works', () => mark('${name}'));`);
+        return { path, name, timeoutMs: 60_000, isExtra: true, ...more };
+      };
+      const jobs = [
+        job('kernel', { needsKernel: true }),
+        job('a'),
+        job('b'),
+        job('required', { isExtra: false }),
+      ];
+      const prepared: string[] = [];
+      const { passed, failures, lackedTime } = await runPhases(jobs, {
+        pool: poolOf(1),
+        prepare: async (some) => void prepared.push(some.map(({ name }) => name).join(' ')),
+        remainingMs: () => extraReserveMs - Number(existsSync(join(root, lastInTime))),
+        say() {},
+      });
+      assert.deepEqual(failures, []);
+      return { passed, lackedTime, prepared };
+    };
+
+    for (const [lastInTime, expected] of Object.entries({
+      kernel: { passed: 4, lackedTime: [], prepared: ['required', 'a b', 'kernel'] },
+      a: { passed: 2, lackedTime: ['kernel', 'b'], prepared: ['required', 'a b'] },
+      '.': { passed: 1, lackedTime: ['kernel', 'a', 'b'], prepared: ['required'] },
+    })) {
+      it(`runs the required file first, and names the extra files without time: [${expected.lackedTime}]`, async () => {
+        assert.deepEqual(await run(lastInTime), expected);
+      });
+    }
   });
 
   for (const [body, cpuLimitMs, limitMs, message] of [

@@ -16,6 +16,8 @@ export interface Job {
   readonly command?: string;
   /** Whether the file runs once more after a failure. */
   readonly mayBeRepeated?: boolean;
+  /** Whether the file runs after the others, and only if time remains. */
+  readonly isExtra?: boolean;
   /** Whether the file must run alone. */
   readonly needsQuiet?: boolean;
   /** Whether the file's hosts have their own kernels. */

@@ -63,6 +63,13 @@ describe('reports of tests', () => {
     ]);
   });
 
+  it('name the extra files for which no time remained', () => {
+    assert.deepEqual(closingLines(merge([other, { ...emptyReport, lackedTime: ['test/a.test.ts'] }])), [
+      'not run for lack of time: test/a.test.ts',
+      '3 passed, 0 failed, 0 skipped',
+    ]);
+  });
+
   it('fail in CI when a test was skipped, but not when the corpus is absent', () => {
     const withoutCorpus = { ...other, needCorpus: ['a'] };
     assert.equal(hasFailed(withoutCorpus, true), false);

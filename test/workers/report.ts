@@ -28,6 +28,8 @@ export interface Report {
   readonly firstFailures: readonly Failure[];
   /** The number of files that did not start because a failure stopped the run. */
   readonly unstarted: number;
+  /** The extra files that did not start because the run's deadline was near. */
+  readonly lackedTime: readonly string[];
   /** Full titles of the skipped tests. */
   readonly skipped: readonly string[];
   /** Groups of tests that did not run because the corpus is absent, each with its file. They are not in `skipped`. */
@@ -40,6 +42,7 @@ export const emptyReport: Report = {
   failures: [],
   firstFailures: [],
   unstarted: 0,
+  lackedTime: [],
   skipped: [],
   needCorpus: [],
   times: [],
@@ -58,6 +61,7 @@ export function merge(reports: readonly Report[]): Report {
     failures: reports.flatMap(({ failures }) => failures),
     firstFailures: reports.flatMap(({ firstFailures }) => firstFailures),
     unstarted: reports.reduce((sum, { unstarted }) => sum + unstarted, 0),
+    lackedTime: reports.flatMap(({ lackedTime }) => lackedTime),
     skipped: reports.flatMap(({ skipped }) => skipped),
     needCorpus: reports.flatMap(({ needCorpus }) => needCorpus),
     times: reports.flatMap(({ times }) => times),
@@ -89,9 +93,10 @@ export function timeLines(times: readonly FileTime[]): string[] {
 
 /** Returns a run's summary. What failed and how to repeat it comes last, because readers of a long log see only its end. */
 export function closingLines(report: Report): string[] {
-  const { passed, failures, skipped, needCorpus, unstarted } = report;
+  const { passed, failures, skipped, needCorpus, unstarted, lackedTime } = report;
   return [
     ...corpusLines(needCorpus),
+    ...lackedTime.map((name) => `not run for lack of time: ${name}`),
     ...repeatedLines(report),
     ...skipped.map((name) => `skipped: ${name}`),
     ...failures.flatMap(({ where, title, message }) => [`failed: ${where}: ${title}`, ...indented(message)]),

@@ -89,6 +89,14 @@ describe('the list of test files', () => {
     assert.ok(features.length >= 7);
   });
 
+  it('leaves the main features to no extra file, and keeps the required lab files within 35 minutes in a row', () => {
+    assert.ok(files.every(({ feature, isExtra }) => !feature || !isExtra));
+    const required = Object.entries(testFiles)
+      .filter(([name, { isCampaign, isExtra }]) => name.startsWith('lab/') && !isCampaign && !isExtra)
+      .reduce((sum, [, { seconds }]) => sum + seconds, 0);
+    assert.ok(required <= 35 * 60, `the required lab files take ${required} s; mark one with isExtra`);
+  });
+
   it('runs at least three files with the installed engine', () => {
     assert.ok(files.filter(({ hasTwoEngines }) => hasTwoEngines).length >= 3);
   });

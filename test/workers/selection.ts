@@ -93,6 +93,7 @@ export function selectJobs(paths: readonly string[], selection: Selection): Job[
             name,
             needsQuiet,
             needsKernel: listed(path)?.needsKernel ?? false,
+            isExtra: !isWhole && Boolean(listed(path)?.isExtra),
             mostlyWaits: listed(path)?.mostlyWaits ?? false,
             leftOut,
             isQuick: isQuick(shortName(path)),

@@ -9,6 +9,8 @@ export interface TestFile {
   readonly isLong?: true;
   /** The file is too long for CI, and runs only with `--campaigns`, or when `--only` names it. */
   readonly isCampaign?: true;
+  /** CI runs the file after the others, and only if time remains. The others must fit into CI on a slow machine. */
+  readonly isExtra?: true;
   /** Parts of the titles of the tests that CI leaves out. The whole file is a campaign. */
   readonly campaignTests?: readonly string[];
   /** No other file may run at the same time, for example because this one generates heavy load and checks every request. */
@@ -118,6 +120,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/bad-releases': { seconds: 220, hasSpeedLimits: true, isCampaign: true },
   'lab/compose/builds': {
     seconds: 110,
+    isExtra: true,
     campaignTests: [
       'doesn’t discard a user’s build',
       'the volume of a service',
@@ -128,15 +131,16 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/compose/compose': { seconds: 170, hasSpeedLimits: true, isCampaign: true },
   'lab/compose/daily-commands': {
     seconds: 210,
+    isExtra: true,
     campaignTests: ['over tcp, `run`', '`cp` copies', 'interrupted or killed', '`up -V`', '`down` stops'],
   },
-  'lab/compose/keys': { seconds: 100 },
+  'lab/compose/keys': { seconds: 100, isExtra: true },
   'lab/compose/life': { seconds: 200, isCampaign: true },
-  'lab/compose/random': { seconds: 110 },
+  'lab/compose/random': { seconds: 110, isExtra: true },
   'lab/compose/random-networks': { seconds: 70, campaignTests: ['with ports on 0.0.0.0'] },
   'lab/compose/random-networks-parts': { seconds: 1 },
   'lab/compose/random-parts': { seconds: 1 },
-  'lab/compose/random-releases': { seconds: 210 },
+  'lab/compose/random-releases': { seconds: 210, isExtra: true },
   'lab/compose/real-databases': { seconds: 140, isCampaign: true },
   'lab/compose/tutorial': { seconds: 150 },
   'lab/dashboard/dashboard': { seconds: 70, isCampaign: true },
@@ -144,11 +148,11 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/debian/doctor-firewalls': { seconds: 176, isCampaign: true },
   'lab/debian/ubuntu': { seconds: 400, needsQuiet: true, isCampaign: true },
   'lab/degraded/campaign': { seconds: 1800, isCampaign: true, hasFreshSeed: true },
-  'lab/degraded/degraded': { seconds: 150, hasSpeedLimits: true },
+  'lab/degraded/degraded': { seconds: 150, isExtra: true, hasSpeedLimits: true },
   'lab/degraded/false-verdicts': { seconds: 1900, needsQuiet: true, isCampaign: true },
   'lab/docker/docker-cli': { seconds: 36, feature: 'the stock docker command' },
   'lab/docker/docker-flags': { seconds: 164, isCampaign: true },
-  'lab/docker/docker-socket': { seconds: 90, campaignTests: ['when shoald is restarted'] },
+  'lab/docker/docker-socket': { seconds: 90, isExtra: true, campaignTests: ['when shoald is restarted'] },
   'lab/docker/engine': { seconds: 60, hasTwoEngines: true },
   'lab/docker/engine-firewall': { seconds: 34 },
   'lab/docker/http-proxy': { seconds: 7 },
@@ -156,6 +160,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/docker/users': { seconds: 9 },
   'lab/guides/guides': {
     seconds: 145,
+    isExtra: true,
     campaignTests: ['the earlier snapshots stay', 'while it is not mounted'],
   },
   'lab/hosts/changed-addresses': { seconds: 60, isCampaign: true },
@@ -173,7 +178,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/maintenance/doctor': { seconds: 71, isCampaign: true },
   'lab/monitoring/alerts': { seconds: 160, isCampaign: true },
   'lab/monitoring/problems': { seconds: 230, isCampaign: true },
-  'lab/nat/joins': { seconds: 130 },
+  'lab/nat/joins': { seconds: 130, isExtra: true },
   'lab/nat/traffic': { seconds: 130, isCampaign: true },
   'lab/networks/attachable': { seconds: 90, isCampaign: true },
   'lab/networks/data-plane': {
@@ -184,8 +189,8 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/networks/data-plane-faults': { seconds: 80, isCampaign: true },
   'lab/networks/default-encryption': { seconds: 60 },
   'lab/networks/encryption': { seconds: 66, isCampaign: true },
-  'lab/networks/engine-remnant': { seconds: 74 },
-  'lab/networks/entry-address': { seconds: 125 },
+  'lab/networks/engine-remnant': { seconds: 74, isExtra: true },
+  'lab/networks/entry-address': { seconds: 125, isExtra: true },
   'lab/networks/ingress-growth': { seconds: 90, isCampaign: true },
   'lab/networks/lost-quorum': { seconds: 50 },
   'lab/networks/network-sight': { seconds: 88, isCampaign: true },
@@ -198,7 +203,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/nodes/daemon-restart': { seconds: 65, isCampaign: true },
   'lab/nodes/failover': { seconds: 130, feature: 'failover of managers and of nodes' },
   'lab/nodes/fault-run': { seconds: 57, needsQuiet: true, isCampaign: true, hasFreshSeed: true },
-  'lab/nodes/faults': { seconds: 200 },
+  'lab/nodes/faults': { seconds: 200, isExtra: true },
   'lab/nodes/leaving': { seconds: 7, feature: 'leaving' },
   'lab/nodes/membership': { seconds: 73, isCampaign: true },
   'lab/nodes/recovery': { seconds: 40, isCampaign: true },
@@ -208,10 +213,11 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/packages/arm64': { seconds: 35, isCampaign: true },
   'lab/packages/installations': {
     seconds: 100,
+    isExtra: true,
     campaignTests: ['from a git URL', 'in a clean Debian'],
   },
   'lab/power/encrypted-upgrade': { seconds: 200, needsQuiet: true, isCampaign: true, needsKernel: true },
-  'lab/power/engine-crash': { seconds: 260, needsQuiet: true, needsKernel: true },
+  'lab/power/engine-crash': { seconds: 260, isExtra: true, needsQuiet: true, needsKernel: true },
   'lab/power/full-node': { seconds: 300, needsQuiet: true, isCampaign: true, needsKernel: true },
   'lab/power/memory': {
     seconds: 2400,
@@ -257,21 +263,22 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'lab/services/three-managers': { seconds: 270, isCampaign: true },
   'lab/services/two-nodes': {
     seconds: 290,
+    isExtra: true,
     hasSpeedLimits: true,
     campaignTests: ['docker_swarm_service', 'docker_node and docker_stack'],
   },
   'lab/setup/each-kill': { seconds: 400, isCampaign: true },
-  'lab/setup/from-swarm': { seconds: 300, campaignTests: ['moves the worker'] },
+  'lab/setup/from-swarm': { seconds: 300, isExtra: true, campaignTests: ['moves the worker'] },
   'lab/setup/from-swarm-full': { seconds: 450, needsQuiet: true, isCampaign: true },
   'lab/setup/from-swarm-kills': { seconds: 3000, isCampaign: true },
   'lab/setup/from-swarm-tools': { seconds: 330, isCampaign: true },
   'lab/setup/killed': { seconds: 80, isCampaign: true },
   'lab/setup/nat': { seconds: 100, isCampaign: true },
-  'lab/setup/setup': { seconds: 400, hasSpeedLimits: true },
+  'lab/setup/setup': { seconds: 400, isExtra: true, hasSpeedLimits: true },
   'lab/setup/trait-choice': { seconds: 1 },
   'lab/setup/traits': { seconds: 1800, isCampaign: true, hasFreshSeed: true },
   'lab/setup/two-clusters': { seconds: 550, isCampaign: true, hasFreshSeed: true },
-  'lab/setup/upgrade': { seconds: 250 },
+  'lab/setup/upgrade': { seconds: 250, isExtra: true },
   'lab/upgrade/feature-version': { seconds: 40 },
   'lab/upgrade/rolling-upgrade': { seconds: 110, needsQuiet: true, isCampaign: true },
   'lab/volumes/backups': {
@@ -283,7 +290,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
       'a damaged repository',
     ],
   },
-  'lab/volumes/compose-mounts': { seconds: 140, campaignTests: ['mounts an absolute path'] },
+  'lab/volumes/compose-mounts': { seconds: 140, isExtra: true, campaignTests: ['mounts an absolute path'] },
   'lab/volumes/engine-mounts': { seconds: 25, hasTwoEngines: true },
   'lab/volumes/moves': { seconds: 66 },
   'lab/volumes/options': { seconds: 90, hasTwoEngines: true, isCampaign: true },
