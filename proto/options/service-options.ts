@@ -167,7 +167,7 @@ const table = {
     '<policy>',
     values.parsePartition,
     'replace',
-    'when tasks of a lost node are replaced: replace (at once), wait:10m or never',
+    'when tasks of a lost node are replaced: replace (at once), wait:10m or never; if you set replace, even a task that must not run twice is replaced at once',
   ),
   'partition.stopOnIsolation': optional(
     '<how>',
