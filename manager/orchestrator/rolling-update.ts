@@ -15,11 +15,13 @@ import type { Service, Task, UpdateState, UpdateStatus } from '../../proto/objec
 import { isPaused, isRollingOut } from '../../proto/objects/service.ts';
 import { currentTask, isActive, isAssigned, isStopping } from '../../proto/objects/task-state.ts';
 import { formatDurationMs } from '../../proto/syntax/duration.ts';
+import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { type Change, markTask } from '../model/change.ts';
 import { probationMs, progressDeadlineMs } from '../model/judge/judge.ts';
 import { stackByLabel } from '../model/kinds/kind.ts';
 import { describePortConflict } from '../model/networks/conflicts.ts';
 import { earlier, nothing, type Reconciliation, reconciliation } from '../model/reconciler-interface.ts';
+import { describeOpened, keptProtection } from '../model/routes/kept-protection.ts';
 import { describeRouteConflict } from '../model/routes/route-checks.ts';
 import { isBlockedByReplaced } from '../model/services/blocked-replacement.ts';
 import { unmetDependencies } from '../model/services/dependencies.ts';
@@ -31,6 +33,7 @@ import { withCurrentReplicas } from '../model/services/replica-count.ts';
 import {
   buildChangeRecord,
   managersAsAuthor,
+  newRevision,
   pauseChange,
   withRecord,
 } from '../model/services/service-changes.ts';
@@ -106,7 +109,7 @@ export function rollOut(context: ServiceContext, plans: readonly SlotRepair[]): 
   const blocked = endBlocked(rollout, slots);
   if (blocked.changes.length > 0) return blocked;
   const failed = failureToActOn(rollout, slots);
-  if (failed) return { changes: [actOnFailure(rollout, failed)] };
+  if (failed) return { changes: actOnFailure(rollout, failed) };
   const stalled = pauseStalled(rollout, slots);
   if (stalled.changes.length > 0) return stalled;
   const unmet = slots.some(isUntried) ? unmetDependencies(view, service, 'update') : [];
@@ -297,15 +300,15 @@ function hasFailed(context: Rollout, task: Task): boolean {
   return RunningSince === undefined || EndedAt - RunningSince <= context.monitorMs;
 }
 
-function actOnFailure(context: Rollout, failed: Task): Change {
-  const { service, view, now } = context;
+function actOnFailure(context: Rollout, failed: Task): Change[] {
+  const { service, view, now, newId } = context;
   const { Err } = failed.Status;
   const cause = `due to failure or early termination of task ${failed.ID}${Err ? `: ${Err}` : ''}`;
   const marked = { ...service, Private: { ...service.Private, PausedBy: failed.ID } };
   if (service.UpdateStatus?.State === 'rollback_started') {
-    return setStatus(marked, 'rollback_paused', `rollback paused ${cause}`);
+    return [setStatus(marked, 'rollback_paused', `rollback paused ${cause}`)];
   }
-  const pause = (more = '') => setStatus(marked, 'paused', `update paused ${cause}${more}`);
+  const pause = (more = '') => [setStatus(marked, 'paused', `update paused ${cause}${more}`)];
   if (context.failureAction !== 'rollback') return pause();
   const { PreviousSpec, ...rest } = service;
   const { PreviousRevisionID, ...privateRest } = service.Private;
@@ -317,15 +320,26 @@ function actOnFailure(context: Rollout, failed: Task): Change {
     describePortConflict(view, PreviousSpec, service.ID) ??
     describeRouteConflict(view, PreviousSpec, service.ID);
   if (conflict) return pause(`; it can't be rolled back, because ${conflict}`);
-  const Message = `update rolled back ${cause}`;
-  const History = withRecord(service, buildChangeRecord(previous, now, managersAsAuthor, Message));
+  const { Name } = service.Spec;
+  const { specs, kept, opened } = keptProtection(view, [
+    { name: Name, present: service.Spec, earlier: PreviousSpec },
+  ]);
+  if (opened.length > 0) return pause(`; it can't be rolled back, because ${describeOpened(opened)}`);
+  const amended = specs.get(Name);
+  // Later rollbacks return to revisions, so the protection must be in one.
+  const { revision, changes } = amended
+    ? newRevision(view, service, amended, newId)
+    : { revision: previous, changes: [] };
+  const protection = amended ? `, with the new protection of ${nounWithNames('route', kept)},` : '';
+  const Message = `update rolled back${protection} ${cause}`;
+  const History = withRecord(service, buildChangeRecord(revision, now, managersAsAuthor, Message));
   const rolledBack: Service = {
     ...rest,
-    Spec: withCurrentCredentials(service, withCurrentReplicas(service, PreviousSpec)),
-    Private: { ...privateRest, RevisionID: previous.ID, History },
+    Spec: withCurrentCredentials(service, withCurrentReplicas(service, amended ?? PreviousSpec)),
+    Private: { ...privateRest, RevisionID: revision.ID, History },
     UpdateStatus: { State: 'rollback_started', StartedAt: timestamp(now), Message },
   };
-  return { op: 'update', kind: 'service', object: rolledBack };
+  return [...changes, { op: 'update', kind: 'service', object: rolledBack }];
 }
 
 /** Resumes a paused update once the unhealthy task that paused it has passed its health check. */

@@ -4,6 +4,7 @@ import type { Stack } from '../../proto/objects/objects.ts';
 import { releaseNumber } from '../../proto/objects/stack.ts';
 import { readOnly } from '../../proto/problems/remedies.ts';
 import { shoal } from '../../proto/syntax/recommended-commands.ts';
+import { nounWithNames } from '../../proto/syntax/wording.ts';
 import { problemOf, serviceObject } from '../model/problem.ts';
 import { isRecent } from '../model/stored-time.ts';
 import type { View } from '../model/view.ts';
@@ -27,12 +28,15 @@ export function stackProblems(
   const except = Outcome.Stays
     ? ` except for ${Outcome.Stays.Services.join(', ')}, whose new image may have converted its data`
     : '';
+  const protection = Outcome.StaysProtected
+    ? `, with the new protection of ${nounWithNames('route', Outcome.StaysProtected)}`
+    : '';
   const target = Deployment!.ReturnsTo!;
   const hasBackups = Backups.some((backup) => backup.Deployment > target);
   return [
     problemOf(serviceObject(service), 'update-rolled-back', {
       topic: `deployment-${number}`,
-      Cause: `stack ${Name} was rolled back to deployment ${releaseNumber(History, target)}${except}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
+      Cause: `stack ${Name} was rolled back to deployment ${releaseNumber(History, target)}${except}${protection}, because deployment ${number} has failed: service ${Outcome.Service}: ${Outcome.Reason}`,
       Advice: [
         readOnly(
           `to see the deployments${hasBackups ? ', and the commands that restore their backups' : ''}`,

@@ -2,6 +2,7 @@
 import type { NewId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
 import { isRollingOut } from '../../proto/objects/service.ts';
+import { sameServiceSpec } from '../../proto/objects/spec-normalization.ts';
 import type { DeploymentFailure, StackDeployment } from '../../proto/objects/stack.ts';
 import { requireGrants } from '../../proto/options/privilege-grants.ts';
 import { namesOfDependency, serviceOption } from '../../proto/options/service-options.ts';
@@ -10,6 +11,10 @@ import { refusalOfChanges } from '../model/access/change-rights.ts';
 import { checkClusterSecrets } from '../model/access/cluster-secrets.ts';
 import { findUser } from '../model/access/users.ts';
 import type { Change } from '../model/change.ts';
+import { hasRolledItselfBack } from '../model/judge/faults.ts';
+import { describeOpened, keptProtection } from '../model/routes/kept-protection.ts';
+import { askedNames, withAuthFor } from '../model/routes/route-auth.ts';
+import { routeClaims } from '../model/routes/route-checks.ts';
 import { managersAsAuthor, pauseChange } from '../model/services/service-changes.ts';
 import { failureActionOf, hasData } from '../model/services/update-style.ts';
 import type { View } from '../model/view.ts';
@@ -17,6 +22,7 @@ import { mayHaveStarted } from '../model/volumes/last-use.ts';
 import { automaticTarget, withOutcome } from './deployments.ts';
 import { planRollback } from './rollback.ts';
 import { changedServices, type EarlierService, earlierServices } from './undone-deploys.ts';
+import { servicesOfStack } from './verdict.ts';
 
 export function afterFailure(
   view: View,
@@ -38,15 +44,21 @@ export function afterFailure(
   if (!target) return stop({ NoRollback: 'the stack has no good deployment to return to' });
   try {
     const all = earlierServices(view, stack, target, { isAutomatic: true });
-    const { undone, staying } = RollsBack
+    const { undone: chosen, staying } = RollsBack
       ? { undone: all, staying: [] }
       : defaultChoice(view, stack, culprit, all);
     const stays = staysOf(staying, target);
-    if (undone.length === 0 && staying.length > 0) return stop(stays);
-    const spared = staying.map(({ Private }) => Private.RevisionID);
+    if (chosen.length === 0 && staying.length > 0) return stop(stays);
+    const { undone, guards, StaysProtected } = withProtectionKept(view, stack, chosen);
+    const spared = [...staying, ...guards].map(({ Private }) => Private.RevisionID);
     const options = { by: managersAsAuthor.by, now, newId, isAutomatic: true, spared };
     const HasData = view.find('service', 'stack', stack.Spec.Name).some(({ Spec }) => hasData(Spec));
-    const rolledBack = failed({ IsRolledBack: true, ...(HasData && { HasData }), ...stays });
+    const rolledBack = failed({
+      IsRolledBack: true,
+      ...(HasData && { HasData }),
+      ...(StaysProtected.length > 0 && { StaysProtected }),
+      ...stays,
+    });
     const { changes } = planRollback(view, rolledBack, target, options, undone);
     checkRights(view, User, changes);
     const goesBack = undone.some(({ name }) => name === failure.Service);
@@ -86,6 +98,54 @@ function defaultChoice(
     ({ name, existing, revision }) => !staying.includes(existing!) && (revision || !needed.has(name)),
   );
   return { undone, staying };
+}
+
+interface ProtectedRollback {
+  readonly undone: readonly EarlierService[];
+  /** The services that the deploy has added, and that stay because a route's option `auth` needs them. */
+  readonly guards: readonly Service[];
+  readonly StaysProtected: readonly string[];
+}
+
+/** Amends a rollback so that it opens no route. Throws a ShoalError with the reason if that is impossible, or leaves nothing to undo. */
+function withProtectionKept(view: View, stack: Stack, chosen: readonly EarlierService[]): ProtectedRollback {
+  const { specs, kept, opened } = keptProtection(
+    view,
+    chosen.map(({ name, existing, revision }) => ({
+      name,
+      present: existing?.Spec,
+      earlier: revision?.Spec,
+    })),
+  );
+  if (opened.length > 0) throw new ShoalError('failed-precondition', describeOpened(opened));
+  const restored = chosen.flatMap(({ name, revision }) => specs.get(name) ?? revision?.Spec ?? []);
+  const untouched = servicesOfStack(view, stack.Spec.Name)
+    .map(({ Spec }) => Spec)
+    .filter(({ Name }) => !chosen.some(({ name }) => name === Name));
+  const remaining = [...restored, ...untouched];
+  const asked = [...askedNames(remaining)].flatMap((name) => view.find('service', 'name', name));
+  const needed = new Set(asked.flatMap(({ Spec }) => [Spec.Name, ...dependenciesOf(view, Spec)]));
+  // A new service can't stay if an earlier spec takes one of its routes back.
+  const claims = new Set(restored.flatMap(routeClaims));
+  const mayStay = ({ Spec }: Service) => !routeClaims(Spec).some((claim) => claims.has(claim));
+  const guards = chosen.flatMap(({ name, existing, revision }) =>
+    existing && !revision && kept.length > 0 && needed.has(name) && mayStay(existing) ? existing : [],
+  );
+  const undone = chosen
+    .filter(({ existing }) => !guards.includes(existing!))
+    .map(({ name, existing, revision }) => ({
+      name,
+      existing,
+      revision: revision && { ...revision, Spec: withAuthFor(specs.get(name) ?? revision.Spec, remaining) },
+    }));
+  if (kept.length > 0 && undone.every(staysAsDeployed))
+    throw new ShoalError('failed-precondition', describeOpened(kept));
+  return { undone, guards, StaysProtected: kept };
+}
+
+function staysAsDeployed({ existing, revision }: EarlierService): boolean {
+  if (!existing || !revision || hasRolledItselfBack(existing)) return false;
+  return sameServiceSpec(existing.Spec, revision.Spec);
 }
 
 /** A job goes back without running, so it can do no harm. */

@@ -5,6 +5,7 @@
 import type { RevisionId } from '../../proto/objects/ids.ts';
 import type { Service, ServiceRevision, ServiceSpec, Stack } from '../../proto/objects/objects.ts';
 import type { StackDeployment } from '../../proto/objects/stack.ts';
+import { routeLabel } from '../../proto/routes/route.ts';
 import { ShoalError } from '../../proto/runtime/errors.ts';
 import { hasRolledItselfBack } from '../model/judge/faults.ts';
 import { withLaterChanges } from '../model/services/later-changes.ts';
@@ -44,13 +45,22 @@ export function earlierServices(
       const spec = earlier ? earlier.revision?.Spec : existing?.Spec;
       // Somebody has removed the service, or has created another one with its name.
       if ((spec === undefined) !== (after === undefined)) break;
-      const hasGoneBack = existing && hasRolledItselfBack(existing) && has(spec, before);
+      const hasGoneBack =
+        existing &&
+        hasRolledItselfBack(existing) &&
+        has(spec && before && withRoutesOf(before.Spec, spec), before);
       if (isAutomatic && existing && after && !has(spec, after) && !hasGoneBack) break;
       const revision = before && { ...before, Spec: withLaterChanges(view, before.Spec, after?.Spec, spec) };
       earlier = { name, existing, revision };
     }
     return earlier ?? [];
   });
+}
+
+/** A service's own rollback keeps the protection of its routes, so those may differ from the earlier ones. */
+function withRoutesOf(earlier: ServiceSpec, spec: ServiceSpec): ServiceSpec {
+  const routes = earlier.Labels[routeLabel];
+  return routes === undefined ? spec : { ...spec, Labels: { ...spec.Labels, [routeLabel]: routes } };
 }
 
 /** Returns the names of the services that the current deployment has changed. */

@@ -109,6 +109,8 @@ export interface DeploymentFailure {
   readonly IsRolledBack?: true;
   /** Set if the stack that was rolled back had a service with data. */
   readonly HasData?: true;
+  /** The names of the routes that have kept the failed deployment's protection in the rollback. */
+  readonly StaysProtected?: readonly string[];
   /** Why the managers have not rolled the stack back, although the deploy allowed that. */
   readonly NoRollback?: string;
   /** The services that keep their new image, because they may have converted their data, and the deployment that has their old one. */

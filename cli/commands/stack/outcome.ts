@@ -160,9 +160,13 @@ function failureThatStays(history: readonly HistoryEntry[]): DeploymentFailure |
   return undefined;
 }
 
-function staysLines(stack: string, { Stays }: DeploymentFailure): string[] {
-  if (!Stays) return [];
+function staysLines(stack: string, { Stays, StaysProtected = [] }: DeploymentFailure): string[] {
+  const ofRoutes = StaysProtected.map(
+    (name) => `Route ${name} keeps the protection that this deploy gave it.`,
+  );
+  if (!Stays) return ofRoutes;
   return [
+    ...ofRoutes,
     ...Stays.Services.map(
       (name) => `Service ${name} stays on its new image, because that may have converted its data.`,
     ),

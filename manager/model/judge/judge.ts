@@ -161,7 +161,7 @@ function isRelease({ view, service, replicas, sinceMs, isWatched }: Scene): bool
   if (!isWatched || service.JobStatus || !awaitsReadiness(service)) return false;
   // A repeated deploy finds the update that its first try has left.
   if (isPaused(service) || isRollingOut(service) || isAddedOnProbation(view, service, sinceMs)) return true;
-  // If the port is wrong, the rollback may leave the route without its protection. The user must learn of that.
+  // If the port is wrong, the route answers 503 until the user corrects it. The user must learn of that.
   if (service.PreviousSpec && asksNewPort(service)) return true;
   const hasBegun = Date.parse(service.UpdateStatus?.StartedAt ?? '') >= sinceMs;
   return hasBegun || replicas.some(({ slot, tasks }) => slot && tasks.length === 0);

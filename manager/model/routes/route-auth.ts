@@ -81,7 +81,8 @@ export function withAuthFor(spec: ServiceSpec, specs: readonly ServiceSpec[]): S
 
 const namesBySpecs = new WeakMap<readonly ServiceSpec[], ReadonlySet<string>>();
 
-function askedNames(specs: readonly ServiceSpec[]): ReadonlySet<string> {
+/** Returns each full name that an option `auth` of `specs` can mean. */
+export function askedNames(specs: readonly ServiceSpec[]): ReadonlySet<string> {
   const namesIn = (labels: Labels) =>
     routesOf(labels).flatMap(({ auth }) =>
       auth ? [auth.service, `${labels[stackLabel]}_${auth.service}`] : [],

@@ -291,7 +291,7 @@ function targetOf(view: View, service: Service, update: ServiceUpdate, newId: Ne
   return newRevision(view, service, storedSpec(update.spec), newId);
 }
 
-function newRevision(view: View, service: Service, spec: ServiceSpec, newId: NewId): Target {
+export function newRevision(view: View, service: Service, spec: ServiceSpec, newId: NewId): Target {
   const numbers = view.find('revision', 'service', service.ID).map((revision) => revision.Number);
   const number = numbers.reduce((highest, one) => Math.max(highest, one), 0) + 1;
   const revision = { ...newMeta(newId<RevisionId>()), ServiceID: service.ID, Number: number, Spec: spec };
