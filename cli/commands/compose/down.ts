@@ -3,12 +3,13 @@
 import type { Command } from 'commander';
 import type { DeployAnswer } from '../../../proto/api/stacks.ts';
 import type { InspectedVolume, RemoveResponse } from '../../../proto/api/volumes.ts';
-import { stackLabel } from '../../../proto/objects/objects.ts';
+import { type Mount, type ServiceSpec, stackLabel } from '../../../proto/objects/objects.ts';
 import { optionLabel } from '../../../proto/options/service-options.ts';
 import { isSlotPin } from '../../../proto/options/volume-mounts.ts';
 import { isShoalError, ShoalError } from '../../../proto/runtime/errors.ts';
 import { naturalOrder } from '../../../proto/syntax/natural-order.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
+import { mountsOf, withMounts } from '../../../proto/volumes/kept-volumes.ts';
 import { type Context, forEach, severalAtOnce } from '../../client/command-context.ts';
 import { confirm } from '../../client/confirmation.ts';
 import { isAnonymousVolumeOf, type Project } from '../../compose/project/project.ts';
@@ -22,7 +23,8 @@ import { print, printNote } from '../../output/output.ts';
 import { sizeText } from '../../output/volume-text.ts';
 import { refuseFlags } from '../../usage-error.ts';
 import { fetchServices } from '../service/service.ts';
-import { printWarnings } from '../service/service-edit.ts';
+import { changeService, printWarnings } from '../service/service-edit.ts';
+import { stopServices } from '../service/stop-start.ts';
 import { liveTasks, waitUntilStopped } from '../service/stopping-tasks.ts';
 import { stackPath } from '../stack/deploy.ts';
 import { findVolume, getOtherCopies, getVolumes, removeCopy, volumePath } from '../volume/volume-requests.ts';
@@ -35,6 +37,7 @@ import {
   servicesNamed,
   stopOrder,
   usesNetworkOf,
+  withStopped,
 } from './stack-state.ts';
 
 interface DownFlags {
@@ -128,7 +131,10 @@ async function requireNoRun(context: Context, stack: string): Promise<void> {
     );
 }
 
-/** For `up -V`: removes the services among `names` that have anonymous volumes, and those volumes. The deploy then creates both again, so `checkDeploy` must pass first. */
+/**
+ * For `up -V`: stops the services among `names` that have anonymous volumes, and removes those volumes. The deploy then mounts new ones, so `checkDeploy`
+ * must pass first. Removing the services would lose their settings from flags, such as a route's password. Returns the stack for `startExited`.
+ */
 export async function removeAnonymousVolumes(
   context: Context,
   stack: StackState,
@@ -136,29 +142,42 @@ export async function removeAnonymousVolumes(
   names: readonly string[],
   flags: DownFlags,
   checkDeploy: () => Promise<unknown>,
-): Promise<void> {
+): Promise<StackState> {
   const named = stack.services.filter(({ name }) => names.includes(name));
   const all = named.length === 0 ? [] : await findVolumes(context, project, names, named, () => {});
   const isOf = ({ name }: ServiceState, { Name }: InspectedVolume) =>
     isAnonymousVolumeOf(stack.name, name, Name);
   const volumes = all.filter((volume) => named.some((service) => isOf(service, volume)));
-  if (volumes.length === 0) return;
+  if (volumes.length === 0) return stack;
   if (!flags.dryRun) await checkDeploy();
-  printNote(
-    'The services with anonymous volumes are removed and created again, so their service history starts over.',
-  );
   if (flags.dryRun)
     for (const volume of volumes)
       printNote(`Volume ${volumeText(volume)} will be removed, which the plan below does not show.`);
-  if (flags.dryRun) return;
+  if (flags.dryRun) return stack;
   await confirmRemoval(context, volumes, flags);
-  await removeServices(
-    context,
-    stack,
-    named.filter((service) => volumes.some((volume) => isOf(service, volume))),
-    names,
-  );
+  const users = named.filter((service) => volumes.some((volume) => isOf(service, volume)));
+  for (const group of stopOrder(users))
+    await stopServices(
+      context,
+      group.map(({ service }) => service.ID),
+    );
+  // No service may mount a volume that is removed.
+  for (const { name, service } of users)
+    await changeService(context, service.ID, {
+      change: (spec) => withoutAnonymousVolumes(stack.name, name, spec),
+    });
   for (const volume of volumes) await removeVolume(context, volume);
+  return withStopped(stack, users);
+}
+
+function withoutAnonymousVolumes(stackName: string, service: string, spec: ServiceSpec): ServiceSpec {
+  // The source ends with a template for the slot or the node.
+  const isAnonymous = ({ Source = '' }: Mount) =>
+    isAnonymousVolumeOf(stackName, service, Source.replace(/\{\{.*\}\}$/, '1'));
+  return withMounts(
+    spec,
+    mountsOf(spec).filter((mount) => !isAnonymous(mount)),
+  );
 }
 
 /** Removes a volume and its copies on other nodes, so that a later `up` doesn't reuse them. A copy on a down node is never used again. */

@@ -8,7 +8,7 @@ import type { ListedTask } from '../../output/task-table.ts';
 import { fetchProgress } from '../progress/wait.ts';
 import { servicePath } from '../service/service-edit.ts';
 import { startService } from '../service/stop-start.ts';
-import { hasExited, needsNewRun, type ServiceState, type StackState, stopOrder } from './stack-state.ts';
+import { hasExited, needsNewRun, type StackState, stopOrder, withStopped } from './stack-state.ts';
 
 interface ExitedReplica {
   readonly name: string;
@@ -61,9 +61,7 @@ export async function holdExited(
     return isDue && Exited > 0 && Exited === Total && !state.service.IsStopped;
   });
   for (const { service } of held) await context.client().post(`${servicePath(service.ID)}/stop`);
-  const asHeld = (state: ServiceState): ServiceState =>
-    held.includes(state) ? { ...state, service: { ...state.service, IsStopped: true } } : state;
-  return { ...before, services: before.services.map(asHeld) };
+  return withStopped(before, held);
 }
 
 /** Call this after the deploy, which may have replaced or removed the exited replicas. */

@@ -74,7 +74,7 @@ export async function rememberImages(
 }
 
 export async function removeNextImages(context: Context, services: readonly Service[]): Promise<void> {
-  // `up -V` may have replaced the service.
+  // Another command may have removed the service.
   for (const service of services)
     await context.client().post(`/services/${service.ID}/next-image`).catch(ignoring('not-found'));
 }

@@ -207,3 +207,10 @@ export function stopOrder(services: readonly ServiceState[]): ServiceState[][] {
   if (first.length === 0) return services.length > 0 ? [[...services]] : [];
   return [first, ...stopOrder(services.filter((one) => !first.includes(one)))];
 }
+
+/** Returns the stack as it is after the command has stopped some of its services. */
+export function withStopped(stack: StackState, stopped: readonly ServiceState[]): StackState {
+  const marked = (state: ServiceState): ServiceState =>
+    stopped.includes(state) ? { ...state, service: { ...state.service, IsStopped: true } } : state;
+  return { ...stack, services: stack.services.map(marked) };
+}

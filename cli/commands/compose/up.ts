@@ -169,21 +169,22 @@ async function up(
     throw new UsageError(
       '-V removes data before the deploy, so add --no-rollback-on-failure and --no-backup-first',
     );
-  if (flags.renewAnonVolumes)
-    await removeAnonymousVolumes(
-      context,
-      before,
-      prepared.project,
-      services.length > 0 ? services : selected,
-      flags,
-      () => fetchPlan(context, before.name, compiled, request, { isQuiet: true }),
-    );
+  const renewed = !flags.renewAnonVolumes
+    ? before
+    : await removeAnonymousVolumes(
+        context,
+        before,
+        prepared.project,
+        services.length > 0 ? services : selected,
+        flags,
+        () => fetchPlan(context, before.name, compiled, request, { isQuiet: true }),
+      );
   if (flags.dryRun) {
     printExited(before, selected);
     const howToApply = (flag: string) => `repeat this command with ${flag} instead of --dry-run`;
     return printPlan(context, before.name, compiled, request, hasUploads ? null : howToApply);
   }
-  const held = await holdExited(context, before, prepared.project, selected);
+  const held = await holdExited(context, renewed, prepared.project, selected);
   const { routes, deployment } = await deployStack(context, before.name, compiled, {
     ...request,
     record: prepared.record,

@@ -3,6 +3,7 @@ import type { Remedy } from '../../../proto/api/problems.ts';
 import { nodeName } from '../../../proto/objects/node.ts';
 import type { Mount, Service } from '../../../proto/objects/objects.ts';
 import { looksSecret } from '../../../proto/objects/secret-values.ts';
+import { isOneOff } from '../../../proto/options/service-options.ts';
 import { hostPathOf, isLocalDriver, volumeMountsOf } from '../../../proto/options/volume-mounts.ts';
 import { hashOf, isOfProject, serviceDirectoryName } from '../../../proto/syntax/host-directory.ts';
 import { shoal } from '../../../proto/syntax/recommended-commands.ts';
@@ -43,14 +44,14 @@ export function conflictRemedies(view: View, conflict: OptionConflict): Remedy[]
   const variables = secrets
     .map((key) => `, with the option ${key} in the variable ${variableOf(key)}`)
     .join('');
-  const then = steps.removesServices ? ' before you deploy again' : '';
+  const then = steps.needsDeploy ? ' before you deploy again' : '';
   return [
     ...sources.map((node) => ({
       Text: `to stop its services and move the data of ${node} to the new, empty place${then}${variables}`,
       Command: steps.move(node),
     })),
     {
-      Text: `to use what is in the new place, and ${steps.isOnDisk ? `keep the present data only in ${name}.tar` : 'leave the present data where it is'}${then}`,
+      Text: `to use what is in the new place, and ${steps.isOnDisk ? `keep the present data only in ${name}.tar` : 'leave the present data where it is'}${then}${steps.keepsServices ? variables : ''}`,
       Command: steps.leave(),
     },
   ];
@@ -83,8 +84,13 @@ class Steps {
     );
   }
 
-  get removesServices(): boolean {
-    return this.#users.length === 0 || this.#users.some(({ service }) => !isKept(service));
+  get needsDeploy(): boolean {
+    const waits = (service: Service) => !isKept(service) || isOfProject(service.Spec.Labels);
+    return this.#users.length === 0 || this.#users.some(({ service }) => waits(service));
+  }
+
+  get keepsServices(): boolean {
+    return this.#users.some(({ service }) => isKept(service));
   }
 
   /** The nodes whose data can be moved. Without an owner, the user chooses. */
@@ -123,7 +129,7 @@ class Steps {
     // The job's record of the directory is missing on a network file system.
     if (path) finish.push(ifPresent(`${shoal} volume rm ${serviceDirectoryName(job, path)}`));
     // Other nodes may have an empty directory at that path, and only a service that keeps its data looks for the files.
-    const needsPin = path && this.#users.some(({ service }) => isKept(service) && !keepsData(service));
+    const needsPin = path && this.#users.some(({ service }) => isScaled(service) && !keepsData(service));
     const placement = needsPin ? ` --constraint-add node.id==${id}` : '';
     const removal = `${shoal} service rm ${job}`;
     return this.#around(node, [ifPresent(removal), copy, removal], finish, placement);
@@ -135,19 +141,21 @@ class Steps {
     return this.#around(this.sources()[0] ?? 'NODE', save, []);
   }
 
-  /** Stops the services, runs `before`, removes the volume, runs `after`, and starts the services that were kept. */
+  /** Stops the services, runs `before`, removes the volume, runs `after`, and gives the services that were kept the new mount. */
   #around(node: string, before: readonly string[], after: readonly string[], placement = ''): string {
     const { name, mount: wanted } = this.#conflict;
     const kept = this.#users.filter(({ service }) => isKept(service));
     const removed = this.#users.filter(({ service }) => !isKept(service));
-    const replicated = this.#users.filter(({ service }) => service.Spec.Mode.Replicated);
+    const scaled = kept.filter(({ service }) => isScaled(service));
+    const stopped = kept.filter(({ service }) => !isScaled(service));
     // A failed attempt leaves its job, and the services without replicas.
     const isRetry = this.#users.some(({ service }) => service.Spec.Name === jobName(name));
     const update = `${shoal} service update --quiet`;
     const { DriverConfig } = wanted.VolumeOptions ?? {};
     return [
       ...new Set([
-        ...replicated.map(({ service }) => `${update} --replicas 0 ${service.Spec.Name}`),
+        ...scaled.map(({ service }) => `${update} --replicas 0 ${service.Spec.Name}`),
+        ...stopped.map(({ service }) => `${shoal} service stop ${service.Spec.Name}`),
         ...removed.map(({ service }) => `${shoal} service rm ${service.Spec.Name}`),
       ]),
       ...(this.isOnDisk && !this.#ownerId ? [`${shoal} volume assign ${name} ${node}`] : []),
@@ -161,20 +169,37 @@ class Steps {
         isOnDisk ? [] : `${shoal} volume rm --node ${reference} ${name}`,
       ),
       ...after,
-      ...kept.map(({ service: { Spec }, mount }) => {
+      ...kept.map(({ service, mount }) => {
+        const { Spec } = service;
         const { DriverConfig: _, ...others } = mount.VolumeOptions ?? {};
         const flag = mountFlag({
           ...mount,
           VolumeOptions: { ...others, ...(DriverConfig && { DriverConfig }) },
         });
-        return `${update} --mount-add ${flag}${placement} --replicas ${Spec.Mode.Replicated?.Replicas || Number(isRetry)} ${Spec.Name}`;
+        const replicas = Spec.Mode.Replicated?.Replicas || Number(isRetry);
+        const start = isScaled(service) ? `${placement} --replicas ${replicas}` : '';
+        return `${update} --mount-add ${flag}${start} ${Spec.Name}`;
       }),
+      // `compose up` starts a project's services, in the order of their dependencies.
+      ...new Set(
+        stopped
+          .filter(({ service }) => !isOfProject(service.Spec.Labels) && (isRetry || !service.IsStopped))
+          .map(({ service }) => `${shoal} service start --quiet ${service.Spec.Name}`),
+      ),
     ].join(' && ');
   }
 }
 
-/** No service may mount a volume that is removed. `compose up` brings a project's services back, and other services only lose the mount for a while. */
-function isKept({ Spec }: Service): boolean {
+/**
+ * No service may mount a volume that is removed, so services lose the mount for a while. Removing them would lose their settings from flags, such as
+ * a route's password. Only one-off containers and jobs outside of projects are removed: they have no routes, and a start would run them again.
+ */
+function isKept({ Spec, JobStatus }: Service): boolean {
+  return !isOneOff(Spec) && (!JobStatus || isOfProject(Spec.Labels));
+}
+
+/** Whether the commands take the service's replicas away and give them back. Other services are stopped. */
+function isScaled({ Spec }: Service): boolean {
   return Spec.Mode.Replicated !== undefined && !isOfProject(Spec.Labels);
 }
 

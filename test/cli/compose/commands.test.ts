@@ -472,7 +472,7 @@ describe('shoal compose', function () {
     );
     project.write('compose.yaml', { services: { app } });
     assert.match(await out('up -d -V --yes'), /Removing volume renewed_app.cache.1/);
-    assert.notEqual(await idOf(), first);
+    assert.equal(await idOf(), first);
   });
 
   it('up keeps the mark of `pull` until it has found a digest', async () => {
