@@ -61,6 +61,7 @@ export const testFiles: Readonly<Record<string, TestFile>> = {
   'cli/compose/bad-deploys': { seconds: 108, mostlyWaits: true },
   'cli/compose/commands': { seconds: 80, mostlyWaits: true },
   'cli/compose/compiler/compose': { seconds: 5, hasSpeedLimits: true },
+  'cli/compose/kept-settings': { seconds: 20, isLong: true },
   'cli/compose/keys': { seconds: 15 },
   'cli/compose/lost-node': { seconds: 15, mostlyWaits: true },
   'cli/compose/renamed': { seconds: 23, isLong: true },
