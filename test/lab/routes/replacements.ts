@@ -22,6 +22,7 @@ const host = 'notes.example.net';
  * machine's uptime when it listens and when it gets its first request.
  */
 const server = `
+rm -rf /asked
 mkdir -p /www/cgi-bin
 cat >/www/cgi-bin/index.cgi <<'END'
 #!/bin/sh
@@ -123,7 +124,9 @@ export function projectTests(labOf: () => Lab, steps: readonly Step[], readyMs: 
     it(`no request fails in step ${at + 1}, ${step}`, async () => {
       const { ID } = await project.task();
       await project.perform(step);
-      await waitFor('a new task', boundMs, async () => (await project.task()).ID !== ID);
+      // A restart keeps the task. The last test counts the program's starts.
+      if (step !== 'restart')
+        await waitFor('a new task', boundMs, async () => (await project.task()).ID !== ID);
       const before = posts(await load.report());
       const { failures } = await waitFor('more POSTs at each node', boundMs, async () => {
         const now = await load.report();
