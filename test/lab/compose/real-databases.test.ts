@@ -169,7 +169,11 @@ describe('lab: MariaDB and RabbitMQ in Compose projects', () => {
       starts.map(({ node }) => node === target),
       [false, true, true],
     );
-    assert.equal(new Set(starts.map(({ id }) => id)).size, 3);
+    // The move makes a new task, which the reboot resumes in place.
+    assert.deepEqual(
+      starts.map(({ id }) => id === starts[1]!.id),
+      [false, true, true],
+    );
     assert.equal(new Set(starts.map(({ hostname }) => hostname)).size, 1);
   });
 });

@@ -41,7 +41,9 @@ describe('lab: doctor and the firewalls of Debian 13', function () {
     const found = await waitFor(`the findings [${expected}]`, 2 * minuteMs, async () => {
       // Checks that the tasks run, because doctor finds nothing without running tasks.
       assert.equal(await h1.shell("shoal service ls --format '{{.Replicas}}'"), '2/2');
-      const findings: Finding[] = JSON.parse(await h1.shell('shoal doctor --format json || true'));
+      const all: Finding[] = JSON.parse(await h1.shell('shoal doctor --format json || true'));
+      // A restart of nftables also deletes Shoal's own rules, and the note of their repair stays for a while.
+      const findings = all.filter(({ kind }) => kind !== 'repair');
       const lines = findings.map(({ where, what, remedy }) => `${where}: ${what} → ${remedy}`);
       assert.equal(lines.length, expected.length, lines.join('\n'));
       for (const [at, pattern] of expected.entries()) assert.match(lines[at]!, pattern);

@@ -1,6 +1,6 @@
 /** Truncates each of the agent's files in turn, with a real engine and the kernel's data plane. The agent can rebuild every file. */
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readFileSync, truncateSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { truncationsOf } from '../../cli/daemon/directory/truncations.ts';
 import { containerFingerprint, formCluster } from '../cluster.ts';
@@ -40,6 +40,8 @@ describe('lab: a truncated file of the agent', () => {
     assert.ok(existsSync(join(folder, 'settings-before.json')));
     const copy = `${host.dataDir}-agent`;
     cpSync(folder, copy, { recursive: true });
+    // The self-test of the disk only writes this file.
+    rmSync(join(copy, 'write-test'), { force: true });
 
     for (const { file, bytes } of truncationsOf(copy)) {
       cpSync(join(copy, file), join(folder, file));

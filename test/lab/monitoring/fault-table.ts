@@ -115,7 +115,7 @@ export function faultsOfServices(lab: Lab): Fault[] {
     service(
       'dump',
       'job-failed',
-      /scheduled runs? failed: .*non-zero exit \(1\)/,
+      /^its last .*runs? failed.*non-zero exit \(1\)/,
       '--mode replicated-job --restart-condition none --cron-overlap allow --cron',
       '--args true',
       '*/10 * * * * *',
