@@ -88,6 +88,7 @@ const slowFilesByFolder: Readonly<Record<string, readonly string[]>> = {
     'bad-deploys',
     'commands',
     'env-file',
+    'kept-settings',
     'keys',
     'lost-node',
     'renamed',
