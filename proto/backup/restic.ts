@@ -85,8 +85,12 @@ export class Restic {
       await this.#requireDirectory(late);
       const signal = AbortSignal.any([late, givenUp.signal]);
       return program.run(['snapshots', '--json', '--no-lock'], { signal, onErrorLine });
+    }).catch((error: unknown) => {
+      // restic 0.18.0, which Debian 13 has, retries if the bucket is missing.
+      if (givenUp.signal.aborted && retries.every((line) => /bucket does not exist/i.test(line))) return;
+      throw error;
     });
-    if (isMissing(result)) return undefined;
+    if (!result || isMissing(result)) return undefined;
     return parseSnapshots(program.outputOf(result));
   }
 

@@ -41,6 +41,7 @@ class Bucket {
     response.setHeader('ETag', '"1"').setHeader('Last-Modified', new Date(0).toUTCString());
     if (key === '' && method === 'PUT') this.exists = true;
     if (!this.exists) return fail(404, 'NoSuchBucket', 'The specified bucket does not exist');
+    if (searchParams.has('location')) return response.end('<LocationConstraint></LocationConstraint>');
     if (key === '') {
       const listed = [...this.objects]
         .filter(([name]) => !this.isInHostName && name.startsWith(searchParams.get('prefix') ?? ''))
@@ -106,6 +107,14 @@ describeReleases('a repository on S3', (current) => {
     bucket.objects.clear();
     bucket.exists = false;
     assert.deepEqual([await restic.open(), bucket.exists], [[], true]);
+  });
+
+  it('creates a missing bucket also if restic has to ask for its region', async () => {
+    bucket.objects.clear();
+    bucket.exists = false;
+    const { AWS_DEFAULT_REGION: _, ...environment } = access.environment;
+    const withoutRegion = current().restic({ access: { ...access, environment } });
+    assert.deepEqual([await withoutRegion.open(), bucket.exists], [[], true]);
   });
 
   it('names the form of the address if the bucket is in its host name', async () => {
